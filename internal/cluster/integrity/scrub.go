@@ -10,6 +10,7 @@ import (
 
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/lib/throttle"
+	"holdfast/internal/state/mvcc"
 	"holdfast/internal/storage/store"
 )
 
@@ -78,11 +79,12 @@ func (g *Guard) scrub(ctx context.Context) error {
 		return err
 	}
 	problems := 0
-	err = h.KV.CheckThrottled(reading.pause, func(problem string) {
+	report := func(problem string) {
 		if problems++; problems <= maxProblems {
 			g.Logger.Error("the store is inconsistent", zap.String("problem", problem))
 		}
-	})
+	}
+	totals, err := h.KV.CheckThrottled(mvcc.CheckOptions{Pause: reading.pause, Report: report, MayPin: g.node.MayPin})
 	if err != nil {
 		return g.countDamage(err)
 	}
@@ -91,7 +93,9 @@ func (g *Guard) scrub(ctx context.Context) error {
 	if problems > 0 {
 		g.compareAfterScrub(ctx, problems)
 	}
-	g.Logger.Info("finished scrubbing the store", zap.Int64("bytes", reading.bytes), zap.Duration("took", g.node.Clock.Now()-started), zap.Int("problems", problems))
+	g.Logger.Info("finished scrubbing the store", zap.Int64("bytes", reading.bytes),
+		zap.Duration("took", g.node.Clock.Now()-started), zap.Int("problems", problems),
+		zap.Bool("totals-compared", totals))
 	return g.recordScrub(db, store.Scrubbed{Finished: g.node.Clock.Wall().Unix()})
 }
 

@@ -16,6 +16,7 @@ import (
 	dto "github.com/prometheus/client_model/go"
 
 	"holdfast/internal/cluster/node/nodetest"
+	"holdfast/internal/state/command"
 	"holdfast/internal/storage/store"
 )
 
@@ -91,6 +92,38 @@ func TestScrub(t *testing.T) {
 		pace := bytes / rate
 		if took := time.Since(began).Seconds(); took > 3*pace+90 {
 			t.Errorf("it took %v s, and %v are enough", took, pace)
+		}
+	})
+}
+
+// A compaction frees its space within seconds although a pass is reading the records, and the pass finds no damage.
+func TestScrubPinsNoGarbage(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		_, all, _ := guarded(t, 1, func(c settings) {
+			nodetest.DefaultTicks(c.Config)
+			c.Settings.ScrubInterval, c.Settings.ScrubBytes = time.Second, 32<<10
+		})
+		s := all[0]
+		check(t, s.Stop())
+		s.LevelBytes = 256 << 10
+		s.Start()
+		leader(t, all)
+		random, value := rand.NewChaCha8([32]byte{}), make([]byte, 20_000)
+		for i := range 100 {
+			_, _ = random.Read(value)
+			write(t, s, fmt.Sprint(i%5), string(value))
+		}
+		for began := time.Now(); s.Store.Metrics().Snapshots.Count == 0; time.Sleep(time.Second) {
+			if time.Since(began) > 10*time.Minute {
+				t.Fatal("no pass reads the records")
+			}
+		}
+		payload := command.AppendCompaction(nil, &command.Compaction{Revision: s.KV().Revision()})
+		reply, err := s.Propose(t.Context(), command.Command{Kind: command.KindCompact, Payload: payload})
+		check(t, errors.Join(err, reply.Err))
+		time.Sleep(10 * time.Second)
+		if n, problems := passes(s); s.Store.Usage() > 500_000 || n == 0 || problems > 0 {
+			t.Errorf("the store has %d bytes, after %v passes with %v problems", s.Store.Usage(), n, problems)
 		}
 	})
 }

@@ -1,5 +1,7 @@
 package node
 
+import "time"
+
 // Exports for the tests of package node_test.
 
 const (
@@ -8,6 +10,7 @@ const (
 )
 
 func (n *Node) Park() (resume func(), err error) { return n.applier.park() }
+func (n *Node) SpaceMeasuredAt() time.Duration   { return n.current.Load().space.Load().at }
 func (n *Node) Refetching() bool                 { return n.Snapshots.refetching() }
 func (n *Node) SpareFailed(err error)            { n.Space.setSpareError(err) }
 func (n *Node) SpareReady()                      { n.Space.setSpareError(nil) }

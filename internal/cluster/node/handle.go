@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 	"sync/atomic"
-	"time"
 
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/wakeup"
@@ -23,23 +22,30 @@ type Handle struct {
 	cancel context.CancelCauseFunc
 
 	// The state of the maintenance of this store.
-	wakeSweeper, wakeReclaimer, wakeIndexer chan struct{}
+	wakeSweeper, wakeMeter, wakeReclaimer, wakeIndexer chan struct{}
 
 	turn      chan struct{}  // holds a token while a sweep or a purge deletes or rewrites versions
 	compacted ident.Revision // when the sweeper was last woken; belongs to the applier
 	swept     atomic.Pointer[sweepProgress]
 
-	tidied time.Duration // up to when merges for reads have used their share of the time; only the tidier uses it
+	space      atomic.Pointer[spaceReading] // the space meter's last result
+	reclaiming atomic.Bool                  // the reclaimer is at work
+	budget     timeBudget                   // only the reclaimer uses it
 }
 
 // newHandle returns the handle of the store of m.
 func newHandle(life context.Context, m *machine.Machine) *Handle {
 	token := func() chan struct{} { return make(chan struct{}, 1) }
-	h := &Handle{DB: m.DB(), KV: m.KV(), wakeSweeper: token(), wakeReclaimer: token(), wakeIndexer: token(), turn: token()}
+	h := &Handle{
+		DB: m.DB(), KV: m.KV(), turn: token(),
+		wakeSweeper: token(), wakeMeter: token(), wakeReclaimer: token(), wakeIndexer: token(),
+	}
+	h.space.Store(new(spaceReading))
 	h.ctx, h.cancel = context.WithCancelCause(life)
 	h.compacted = h.KV.Compacted()
 	h.swept.Store(&sweepProgress{next: make(chan struct{})})
 	wakeup.Signal(h.wakeSweeper) // an earlier compaction may be unfinished
+	wakeup.Signal(h.wakeMeter)
 	return h
 }
 

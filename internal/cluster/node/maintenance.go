@@ -19,7 +19,7 @@ import (
 
 // maintenance is the background work on one store, which it holds. It runs beside the applier, and ends with the
 // context of the store. The sweeper deletes the versions that compactions have made invisible. The reclaimer frees
-// their disk space. The indexer fills the index of keys.
+// their disk space, and the space meter sets the pace of both; see reclaim.go. The indexer fills the index of keys.
 type maintenance struct {
 	*Handle
 	node *Node
@@ -45,9 +45,9 @@ func runMaintenance(n *Node) {
 		h.KV.Retain(mvcc.ForArchive, ident.Revision(n.archived.Load()))
 		var jobs sync.WaitGroup
 		jobs.Go(func() { m.repeat("sweeper", "delete compacted versions", h.wakeSweeper, m.sweep) })
+		jobs.Go(func() { m.repeat("space meter", "measure the garbage of the store", h.wakeMeter, m.watchSpace) })
 		jobs.Go(func() { m.repeat("reclaimer", "free the space of compacted versions", h.wakeReclaimer, m.reclaim) })
 		jobs.Go(func() { m.repeat("indexer", "read all keys for their index", h.wakeIndexer, m.index) })
-		jobs.Go(func() { m.repeat("tidier", "merge tables for reads", h.DB.NeedsTidy, m.tidy) })
 		<-h.ctx.Done()
 		jobs.Wait()
 		h.Release()
@@ -115,7 +115,7 @@ func (m maintenance) sweep() error {
 	swept, before := min(goal, m.KV.DeletedRevision()), m.swept.Load()
 	m.swept.Store(&sweepProgress{max(swept, before.revision), make(chan struct{})})
 	close(before.next)
-	wakeup.Signal(m.wakeReclaimer)
+	wakeup.Signal(m.wakeMeter)
 	if goal > 0 && swept == goal {
 		n.Logger.Info("finished scheduled compaction", zap.Int64("compact-revision", int64(goal)), zap.Duration("took", n.now()-started))
 	}
@@ -125,7 +125,7 @@ func (m maintenance) sweep() error {
 // deleteVersions deletes the invisible versions, either all at once or in small steps with pauses.
 func (m maintenance) deleteVersions() error {
 	n := m.node
-	work := n.Writers.Work(sweepThrottle)
+	work := n.Writers.UrgentWork(sweepThrottle, m.urgency)
 	rest := func() { work.Pause(m.ctx) }
 	// Rewrite and Prune may do all of the work, a part or nothing. CompactStep does the rest.
 	_, err := m.KV.Rewrite(rest, n.applier.park)
@@ -147,10 +147,9 @@ func (m maintenance) deleteVersions() error {
 			err = Sleep(m.ctx, n.Clock, flushCheckInterval)
 		case err != nil:
 		case done:
-			m.KV.ReclaimIfSmall(m.ctx)
 			return nil
 		default:
-			err = Sleep(m.ctx, n.Clock, cmp.Or(n.Settings.CompactionSleepInterval, defaultSweepPause))
+			err = Sleep(m.ctx, n.Clock, m.shorten(cmp.Or(n.Settings.CompactionSleepInterval, defaultSweepPause)))
 		}
 	}
 	return err
@@ -174,53 +173,6 @@ func (n *Node) WaitCompacted(ctx context.Context, revision ident.Revision) error
 			}
 		}
 	}
-}
-
-const (
-	// reclaimPause is how long the reclaimer watches the load, and how long it waits for old views.
-	reclaimPause = time.Second
-	// reclaimRetryInterval is how long it waits after a merge did not fit on the disk.
-	reclaimRetryInterval = 30 * time.Second
-	// heavyLoad is the number of bytes that are put in one reclaimPause under a heavy load.
-	heavyLoad = 1 << 20
-)
-
-// reclaim frees the disk space of compacted versions for as long as the store needs it. The store's own merges follow
-// the writes. They are enough under a heavy load, so reclaim waits then, unless the disk is short of space.
-func (m maintenance) reclaim() (err error) {
-	n, put := m.node, &m.KV.Totals().PutBytes
-	wait := func() error { return Sleep(m.ctx, n.Clock, reclaimPause) }
-	for err == nil && !m.DB.Manual() && !n.Damaged() && m.KV.NeedsReclaim() {
-		if n.SpareDiskBytes() >= 0 {
-			before := put.Load()
-			if err = wait(); err != nil || put.Load()-before >= heavyLoad {
-				continue
-			}
-		}
-		if err = m.KV.Reclaim(m.ctx, wait); errors.Is(err, store.ErrNoRoom) {
-			err = Sleep(m.ctx, n.Clock, reclaimRetryInterval)
-		}
-	}
-	return err
-}
-
-// Merges for reads run one part in tidyShare of the time. What they have not used within tidyWindow is lost.
-const (
-	tidyShare  = 20
-	tidyWindow = 2 * time.Minute
-)
-
-// tidy runs the merges that reads need. One that does not fit on the disk is left out.
-func (m maintenance) tidy() error {
-	n, started := m.node, m.node.now()
-	if n.Damaged() {
-		return nil
-	}
-	if err := m.DB.Tidy(m.ctx); err != nil && !errors.Is(err, store.ErrNoRoom) {
-		return err
-	}
-	m.tidied = max(m.tidied, started) + tidyShare*(n.now()-started)
-	return Sleep(m.ctx, n.Clock, max(0, m.tidied-tidyWindow-n.now()))
 }
 
 // index fills the index of keys, with pauses while writers wait. The applier creates that index when its searches

@@ -13,6 +13,11 @@ func reportStorage(n *Node, r metric.Report) {
 	r.Gauge("etcd_mvcc_db_total_size_in_use_in_bytes", "Bytes of the store that are in use, including history that is not compacted.",
 		float64(sizes.InUse))
 	r.Gauge("holdfast_live_bytes", "Bytes of the live keys and values. The quota counts these.", float64(sizes.Live))
+	space := n.current.Load().space.Load()
+	r.Gauge("holdfast_garbage_bytes", "Bytes of the store that the member can free; an estimate.",
+		float64(space.Garbage))
+	r.Gauge("holdfast_pinned_bytes", "Bytes that backups, the archive or slow readers keep from being freed.",
+		float64(space.lastingPinned()))
 	for _, a := range n.Alarms() {
 		r.Gauge("etcd_debugging_server_alarms", "The alarms that the cluster has recorded: 1 for each member and type.",
 			1, "server_id", a.Member.String(), "alarm_type", alarmName(a.Type))

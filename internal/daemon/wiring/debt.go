@@ -71,7 +71,10 @@ func (d *compactionDebt) refresh() {
 		step = urgencyStep
 	}
 	d.mu.steady = min(max(d.mu.steady+step, 0), maxSteady)
-	flushes, merges, removals := int32(0), d.mu.steady, int32(0)
+	// Garbage shortens the same pauses. Flushes are among them, because each of the reclaimer's merges waits for one.
+	flushes := int32(100 * debt.MergeUrgency)
+	merges := max(d.mu.steady, flushes)
+	removals := int32(100 * debt.RemovalUrgency)
 	if debt.Obsolete > urgentObsoleteBytes || debt.LowDiskSpace {
 		removals = 100
 	}

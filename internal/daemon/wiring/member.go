@@ -291,10 +291,7 @@ func (m *Member) open() error {
 	if m.o.Peers != nil {
 		m.keeper = peerlist.NewKeeper(m.node, m.o.Peers, m.o.ListedURL, c.PeersRemoveAfter, m.o.Logger.Named("peers"))
 	}
-	m.debt.setSource(func() (debt store.Debt) {
-		_ = m.node.WithStore(func(db *store.DB) error { debt = db.Debt(); return nil }) // a closed store has none
-		return debt
-	})
+	m.debt.setSource(m.node.Debt)
 	archived := archiver.NewMetrics(m.o.Registerer)
 	if c.Archive != "" {
 		if m.archiver, err = m.newArchiver(archived); err != nil {

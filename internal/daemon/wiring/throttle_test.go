@@ -78,6 +78,8 @@ func TestTablesArePaced(t *testing.T) {
 		{"another file", true, store.Debt{}, create("MANIFEST-1", ""), 0},
 		{"a merge writes", true, store.Debt{}, create("1.sst", store.MergeCategory), mergeShare.PauseFactor},
 		{"a merge writes when the store is late", true, late, create("1.sst", store.MergeCategory), 0},
+		{"a merge frees urgent garbage", true, store.Debt{MergeUrgency: 1}, create("1.sst", store.MergeCategory), 0},
+		{"tables are removed when garbage is urgent", true, store.Debt{RemovalUrgency: 1}, remove("1.sst"), 0},
 		{"a merge reads", true, store.Debt{}, open(vfs.SequentialReadsOption), mergeShare.PauseFactor},
 		{"a merge reads beside many obsolete tables", true, much, open(vfs.SequentialReadsOption), mergeShare.PauseFactor},
 		{"others read", true, store.Debt{}, open(vfs.RandomReadsOption), 0},

@@ -105,7 +105,7 @@ func BenchmarkList10000(b *testing.B) {
 			if k.versions < 0 {
 				w.compact(w.s.Revision())
 				w.deleteAll()
-				w.s.ReclaimIfSmall(context.Background())
+				w.reclaim()
 				b.ResetTimer()
 			}
 			k.q.Interval = everything

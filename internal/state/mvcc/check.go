@@ -22,62 +22,65 @@ import (
 // other, changes without a version and versions without a change, wrong counters. The error is the
 // error of ctx or a failure of the store, including a checksum that does not match.
 func (s *Store) Check(ctx context.Context, report func(problem string)) error {
-	return s.CheckThrottled(func(int) error { return ctx.Err() }, report)
+	_, err := s.CheckThrottled(CheckOptions{Pause: func(int) error { return ctx.Err() }, Report: report})
+	return err
 }
 
-// CheckThrottled reads all versions and the history, and calls report for each inconsistency. It calls pause after
-// every few kilobytes, and an error of pause ends it. It holds a snapshot throughout, so deleted versions keep their
-// space until it ends.
-func (s *Store) CheckThrottled(pause store.Pause, report func(problem string)) error {
-	v, err := s.WholeView()
-	if err != nil {
-		return err
-	}
-	defer v.Close()
-	return v.check(pause, func(format string, args ...any) { report(fmt.Sprintf(format, args...)) })
+// CheckOptions connect CheckThrottled with the member.
+type CheckOptions struct {
+	Pause  store.Pause          // is called after every few kilobytes; an error ends the check
+	Report func(problem string) // is called for each inconsistency
+	// MayPin returns how many bytes of versions may be deleted before the check opens a new view, so that their space
+	// can be freed. If it is nil, the check keeps one view.
+	MayPin func() int64
 }
 
-// check reads all versions and the history, and reports where they contradict each other or the stored counts.
-func (v *View) check(pause store.Pause, report func(string, ...any)) error {
-	applied, err := v.Applied()
+// CheckThrottled is Check for a running member. It checks the revisions up to the current one. totals reports whether
+// it has also compared the counters of the store, for which one view must last while all versions are read.
+func (s *Store) CheckThrottled(o CheckOptions) (totals bool, err error) {
+	c := &checker{CheckOptions: o, store: s}
+	defer c.closeView()
+	if err := c.openView(); err != nil {
+		return false, err
+	}
+	c.until = c.view.revision
+	applied, err := c.view.Applied()
 	if err != nil {
-		return err
+		return false, err
 	}
-	at, err := readProgress(v.snapshot)
-	if err != nil {
-		return err
+	if err := c.walk(store.FamilyOptions(store.FamilyVersion), c.visitVersion); err != nil {
+		return false, err
 	}
-	c := &checker{view: v, report: report, pause: pause, progress: at}
-	if err := c.versions(); err != nil {
-		return err
-	}
-	if err := c.history(); err != nil {
-		return err
-	}
-	if at.done > v.compacted {
-		report("deleting has reached revision %d, but the store is compacted only to %d", at.done, v.compacted)
-	}
-	if applied.Revision == v.revision && !c.ahead {
+	if totals = c.views == 1 && !c.ahead; totals {
 		c.compare("live keys", c.live.LiveKeys, applied.LiveKeys)
 		c.compare("live bytes", c.live.LiveBytes, applied.LiveBytes)
-		c.compare("versions", c.live.Versions, applied.Versions-at.removed)
+		c.compare("versions", c.live.Versions, applied.Versions-c.progress.removed)
 	}
-	return nil
+	return totals, c.walk(historyBetween(0, c.until), c.visitChange)
 }
 
 type checker struct {
-	view     *View
-	report   func(string, ...any)
-	pause    store.Pause
-	read     int // bytes read since the last pause
-	progress compactProgress
-	live     Counts
-	ahead    bool // the snapshot holds changes above the revision of the view
+	CheckOptions
+	store *Store
+	until ident.Revision // later revisions are left out, so that the check ends however fast they are written
+	read  int            // bytes read since the last pause
+	live  Counts
+	ahead bool // a version after until was found
 
+	view     *View
+	views    int              // how many have been opened
+	swept    int64            // Store.sweptBytes when view was opened
+	progress compactProgress  // in view
+	changes  *pebble.Iterator // over the history of view
+
+	last    historyPos // the last change that was read
+	buffer  []byte
 	key     []byte
 	started bool // a version of key at or below the view's revision has been read
 	newer   Row  // the next newer version of key, if it is a row
 }
+
+func (c *checker) report(format string, args ...any) { c.Report(fmt.Sprintf(format, args...)) }
 
 func (c *checker) compare(what string, have, want int64) {
 	if have != want {
@@ -85,63 +88,41 @@ func (c *checker) compare(what string, have, want int64) {
 	}
 }
 
-// checkBytes is about how much is read between two pauses. Each record also costs a lookup in the
-// other family, which is counted as lookUpCost bytes.
-const (
-	checkBytes = 8 << 10
-	lookUpCost = 512
-)
-
-// throttle adds bytes to those read, and calls pause when there are enough.
-func (c *checker) throttle(bytes int) error {
-	if c.read += bytes + lookUpCost; c.read < checkBytes {
-		return nil
+// visitVersion is the visitor of the versions. It also counts them.
+func (c *checker) visitVersion(it *pebble.Iterator) (cost int, err error) {
+	cost = len(it.Key())
+	prefix, mod, sound := splitVersionKey(it.Key())
+	if !sound {
+		c.report("a key of the versions has no revision: %x", it.Key())
+		return cost, nil
 	}
-	bytes, c.read = c.read, 0
-	return c.pause(bytes)
-}
-
-// versions checks all versions and counts them.
-func (c *checker) versions() error {
-	changes, err := c.view.snapshot.NewIter(store.FamilyOptions(store.FamilyHistory))
+	if mod > c.until {
+		c.ahead = true
+		return cost, nil
+	}
+	stored, err := it.ValueAndErr()
 	if err != nil {
-		return store.WrapRead("open an iterator over the history", err)
+		return 0, store.WrapRead("read versions of keys", err)
 	}
-	defer changes.Close()
-	var buffer []byte
-	return store.Walk(c.view.snapshot, store.FamilyOptions(store.FamilyVersion), "read versions of keys", func(key, stored []byte) error {
-		if err := c.throttle(len(key) + len(stored)); err != nil {
-			return err
-		}
-		prefix, mod, sound := splitVersionKey(key)
-		if !sound {
-			c.report("a key of the versions has no revision: %x", key)
-			return nil
-		}
-		value, err := unpacked(stored, &buffer)
-		if err != nil {
-			return err
-		}
-		if !bytes.Equal(UserKey(prefix), c.key) || c.key == nil {
-			c.key, c.started, c.newer = bytes.Clone(UserKey(prefix)), false, Row{}
-		}
-		if mod > c.view.revision {
-			c.ahead = true
-			return nil
-		}
-		return c.version(changes, mod, value)
-	})
+	value, err := unpacked(stored, &c.buffer)
+	if err != nil {
+		return 0, err
+	}
+	if !bytes.Equal(UserKey(prefix), c.key) || c.key == nil {
+		c.key, c.started, c.newer = bytes.Clone(UserKey(prefix)), false, Row{}
+	}
+	return cost + len(stored) + lookUpCost, c.version(mod, value)
 }
 
 // version checks the version of c.key at revision mod, a KeyValue or a tombstone: the history must have that revision,
 // and the next newer version must follow from it. Versions come newest first, so the first one is counted as the live
 // key.
-func (c *checker) version(changes *pebble.Iterator, mod ident.Revision, value []byte) error {
+func (c *checker) version(mod ident.Revision, value []byte) error {
 	c.live.Versions++
 	first := !c.started
 	c.started = true
 	if mod > c.progress.dropped.revision {
-		if known, err := hasChange(changes, mod); err != nil {
+		if known, err := hasChange(c.changes, mod); err != nil {
 			return err
 		} else if !known {
 			c.report("the version of %q at revision %d has no change in the history", c.key, mod)
@@ -171,7 +152,7 @@ func (c *checker) version(changes *pebble.Iterator, mod ident.Revision, value []
 	return nil
 }
 
-// hasChange reports whether the history has any change at rev. The method history checks the other
+// hasChange reports whether the history has any change at rev. The method change checks the other
 // direction, change by change.
 func hasChange(changes *pebble.Iterator, rev ident.Revision) (bool, error) {
 	found := changes.SeekGE(historyPos{revision: rev}.key())
@@ -182,46 +163,54 @@ func hasChange(changes *pebble.Iterator, rev ident.Revision) (bool, error) {
 	return found, store.WrapRead("read the history", changes.Error())
 }
 
-// history checks that the history has no gap in revisions or sub revisions, and that every change above the compacted
+// visitChange is the visitor of the history.
+func (c *checker) visitChange(it *pebble.Iterator) (cost int, err error) {
+	rev, sub, sound := splitHistoryKey(it.Key())
+	if !sound {
+		return 0, corrupt("a key of the history has no revision: %x", it.Key())
+	}
+	record, err := it.ValueAndErr()
+	if err != nil {
+		return 0, store.WrapRead("read the history", err)
+	}
+	return len(record) + lookUpCost, c.change(rev, sub, record)
+}
+
+// change checks that the history has no gap in revisions or sub revisions, and that every change above the compacted
 // revision has its version. A change that was overwritten in its own revision (superseded) has none.
-func (c *checker) history() error {
-	last := historyPos{}
-	return walkHistory(context.Background(), c.view.snapshot, 0, c.view.revision, func(at historyPos, record []byte) error {
-		rev, sub := at.revision, at.sub
-		if err := c.throttle(len(record)); err != nil {
-			return err
-		}
-		if last.revision > 0 && rev > last.revision+1 && last.revision > c.view.compacted {
-			c.report("the history jumps from revision %d to %d", last.revision, rev)
-		}
-		expected := uint32(0)
-		if rev == last.revision {
-			expected = last.sub + 1
-		}
-		if sub != expected && rev > c.progress.dropped.revision {
-			c.report("the changes of revision %d have a gap before number %d", rev, sub)
-		}
-		last = at
-		ch, sound := decodeChange(record)
-		if !sound {
-			c.report("change %d of revision %d is damaged", sub, rev)
-			return nil
-		}
-		if ch.superseded || rev <= c.view.compacted {
-			return nil
-		}
-		value, closer, err := c.view.snapshot.Get(appendVersionKey(nil, ch.key, rev))
-		if errors.Is(err, pebble.ErrNotFound) {
-			c.report("change %d of revision %d has no version of %q", sub, rev, ch.key)
-			return nil
-		}
-		if err != nil {
-			return store.WrapRead("read a version", err)
-		}
-		defer closer.Close()
-		if (len(value) == tombstoneLen) != ch.deleted {
-			c.report("change %d of revision %d and the version of %q disagree whether it was a delete", sub, rev, ch.key)
-		}
+func (c *checker) change(rev ident.Revision, sub uint32, record []byte) error {
+	// last may be from an earlier view. What was dropped since then is compacted in this view, where gaps are allowed.
+	last := c.last
+	if last.revision > 0 && rev > last.revision+1 && last.revision > c.view.compacted {
+		c.report("the history jumps from revision %d to %d", last.revision, rev)
+	}
+	expected := uint32(0)
+	if rev == last.revision {
+		expected = last.sub + 1
+	}
+	if sub != expected && rev > c.progress.dropped.revision {
+		c.report("the changes of revision %d have a gap before number %d", rev, sub)
+	}
+	c.last = historyPos{rev, sub}
+	ch, sound := decodeChange(record)
+	if !sound {
+		c.report("change %d of revision %d is damaged", sub, rev)
 		return nil
-	})
+	}
+	if ch.superseded || rev <= c.view.compacted {
+		return nil
+	}
+	value, closer, err := c.view.snapshot.Get(appendVersionKey(nil, ch.key, rev))
+	if errors.Is(err, pebble.ErrNotFound) {
+		c.report("change %d of revision %d has no version of %q", sub, rev, ch.key)
+		return nil
+	}
+	if err != nil {
+		return store.WrapRead("read a version", err)
+	}
+	defer closer.Close()
+	if (len(value) == tombstoneLen) != ch.deleted {
+		c.report("change %d of revision %d and the version of %q disagree whether it was a delete", sub, rev, ch.key)
+	}
+	return nil
 }

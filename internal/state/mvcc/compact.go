@@ -85,6 +85,7 @@ type compactState struct {
 	removedAtMerge  atomic.Int64
 	bytesSinceMerge int64 // bytes of batches since MakeRoom last merged
 	done            atomic.Int64
+	walked          atomic.Int64
 	removed         atomic.Int64
 }
 
@@ -99,12 +100,19 @@ func (d *compactState) open(db *store.DB) error {
 func (d *compactState) setProgress(p compactProgress) {
 	d.progress = p
 	d.done.Store(int64(p.done))
+	d.walked.Store(int64(p.walked.revision))
 	d.removed.Store(p.removed)
 }
 
 // DeletedRevision returns the compacted revision up to which local deleting is finished. The space of
 // compactions up to it has been returned to the store.
 func (s *Store) DeletedRevision() ident.Revision { return ident.Revision(s.compaction.done.Load()) }
+
+// sweptRevision returns the revision up to which replaced versions are deleted. Unlike DeletedRevision it also moves
+// while compactions arrive faster than they are finished.
+func (s *Store) sweptRevision() ident.Revision {
+	return max(ident.Revision(s.compaction.walked.Load())-1, s.DeletedRevision())
+}
 
 // Deletions are committed in small batches, because each batch of the applier waits for the batch
 // before it. Ranges of the history are deleted rarely, because every new iterator must process the

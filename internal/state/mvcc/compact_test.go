@@ -238,20 +238,20 @@ func TestWritersGoBetweenBatches(t *testing.T) {
 
 // After a compaction that made most versions invisible, hardly anything of them is left in the
 // tables.
-func TestReclaimIfSmall(t *testing.T) {
+func TestReclaim(t *testing.T) {
 	for name, remove := range map[string]func(w *harness){
-		"by steps": func(w *harness) { w.deleteAll(); w.s.ReclaimIfSmall(t.Context()) },
+		"by steps": func(w *harness) { w.deleteAll() },
 		"at once": func(w *harness) {
 			if done, err := w.s.Prune(t.Context(), nil); !done || err != nil {
 				t.Errorf("done is %v, %v", done, err)
 			}
 		},
 	} {
-		t.Run(name, func(t *testing.T) { testReclaimIfSmall(t, remove) })
+		t.Run(name, func(t *testing.T) { testReclaim(t, remove) })
 	}
 }
 
-func testReclaimIfSmall(t *testing.T, remove func(w *harness)) {
+func testReclaim(t *testing.T, remove func(w *harness)) {
 	w := newHarness(t, vfs.NewMem(), Options{RewriteVersions: 1})
 	value := make([]byte, 1000)
 	rand.New(rand.NewSource(1)).Read(value)
@@ -273,6 +273,7 @@ func testReclaimIfSmall(t *testing.T, remove func(w *harness)) {
 	before := size()
 	w.compact(w.s.Revision())
 	remove(w)
+	w.reclaim()
 	if after := size(); after > before/10 {
 		t.Errorf("%d bytes of %d are left for one version in thirty", after, before)
 	}

@@ -41,8 +41,7 @@ var ErrNotPruned = errors.New("the versions that go cannot be written down at on
 //
 // It reads the versions instead of the history, writes the deletions into tables, and has Pebble ingest all of them
 // together. The deletions do not pass through the memtable, so neither the applier nor readers wait. They also reach
-// each table of versions together, so Pebble rewrites it once and not for each flush of deletions. If the store is
-// small, Prune also calls ReclaimIfSmall at the end, and holds back Pebble's own compactions until then.
+// each table of versions together, so Pebble rewrites it once and not for each flush of deletions.
 //
 // Prune belongs to the caller of CompactStep. rest is called while the store is read. The errors
 // are ErrNotPruned, the error of ctx, and failures of the store.
@@ -51,13 +50,7 @@ func (s *Store) Prune(ctx context.Context, rest func()) (done bool, err error) {
 	if versions < s.options.RewriteVersions || int64(changes) < versions/pruneVersionsPerChange {
 		return false, nil
 	}
-	if s.isSmall() {
-		defer s.db.HoldMerges()()
-	}
-	if done, err = s.prune(ctx, rest); done {
-		s.ReclaimIfSmall(ctx)
-	}
-	return done, err
+	return s.prune(ctx, rest)
 }
 
 // prune deletes all versions and history that the compaction has made invisible, by writing the deletions into tables

@@ -1,6 +1,7 @@
 package mvcc
 
 import (
+	"cmp"
 	"context"
 	"errors"
 
@@ -14,12 +15,8 @@ import (
 const (
 	// versionOverhead is about what a version takes in tables in addition to its row, in bytes.
 	versionOverhead = 64
-	// smallStoreBytes is the maximum size of the rows that stay, history included, for which ReclaimIfSmall merges.
-	smallStoreBytes = 64 << 20
-	// Reclaim pays if deleted rows have at least minGarbageBytes bytes, and are at least one part in
-	// garbageShare of all rows.
-	minGarbageBytes = 256 << 10
-	garbageShare    = 8
+	// Deletions are merged if the deleted versions are one part in garbageShare of all versions.
+	garbageShare = 8
 )
 
 // Sizes say how large a store is, in bytes. Disk is never below InUse, and InUse never below Live.
@@ -38,56 +35,86 @@ func (s *Store) Sizes() Sizes {
 	return Sizes{Disk: max(int64(b.Files), used), InUse: used, Live: c.LiveBytes}
 }
 
-// isSmall reports whether little stays of the store when everything compacted is deleted.
-func (s *Store) isSmall() bool {
-	_, history := s.replaced.split(s.deletableRevision())
-	return s.Counts().LiveBytes+history <= smallStoreBytes
+// Space says what the disk space of a store is used for, in bytes. The sizes of versions are estimates, before the
+// compression of blocks.
+type Space struct {
+	Files    int64 // everything on disk
+	Retained int64 // live versions, and history that is not compacted
+	Garbage  int64 // what sweeps, Reclaim and the removal of files can free
+	Pinned   int64 // what they cannot free yet, because readers or the archive need it
+	Due      bool  // Reclaim is worth its cost
+	Removing bool  // files are being removed
 }
 
-// mostlyDeleted reports whether more versions were deleted since the last merge than are left.
-func (s *Store) mostlyDeleted() bool {
-	return s.compaction.removed.Load()-s.compaction.removedAtMerge.Load() > s.Counts().Versions
+// Space measures the store. It reads no table. The error is a failure of the store.
+func (s *Store) Space() (Space, error) {
+	g, err := s.db.Garbage()
+	c := s.Counts()
+	deletable, _ := s.replaced.split(s.deletableRevision())
+	compacted, history := s.replaced.split(s.Compacted())
+	return Space{
+		Files:    int64(g.Files),
+		Retained: c.LiveBytes + history + (c.Versions-s.unsweptVersions())*versionOverhead,
+		Garbage:  deletable + (s.unsweptVersions()+s.unmergedVersions())*versionOverhead + int64(g.Waste+g.Obsolete),
+		Pinned:   max(compacted-deletable, 0) + int64(g.Pinned),
+		Due:      !s.db.Manual() && (g.Wasteful || s.needsMerge()),
+		Removing: g.Obsolete > 0,
+	}, err
 }
 
-// ReclaimIfSmall merges the tables if the store is small and more versions were deleted since the last time than are
-// left. Without that, lists would step over the deletion marks until Pebble compacts them. In a small store, which
-// fills no table, that may take long. ReclaimIfSmall belongs to the caller of CompactStep, after the last step.
-func (s *Store) ReclaimIfSmall(ctx context.Context) {
-	if !s.db.Manual() && s.isSmall() && s.mostlyDeleted() {
-		// Reclaim does what is left. Failures go to the owner of the store.
-		_ = s.Reclaim(ctx, nil)
+// unsweptVersions estimates how many versions wait to be deleted, as if each revision had replaced equally many.
+func (s *Store) unsweptVersions() int64 {
+	swept, c := s.sweptRevision(), s.Counts()
+	behind := s.deletableRevision() - swept
+	if behind <= 0 {
+		return 0
 	}
+	return int64(float64(c.Versions-c.LiveKeys) * float64(behind) / float64(s.Revision()-swept))
 }
 
-// NeedsReclaim reports whether deleted versions take so much disk space that Reclaim pays.
-func (s *Store) NeedsReclaim() bool {
-	garbage, history := s.replaced.split(s.DeletedRevision())
-	return garbage >= minGarbageBytes && (garbage*garbageShare >= garbage+history+s.Counts().LiveBytes || s.mostlyDeleted())
+// unmergedVersions returns how many versions were deleted since Reclaim last merged.
+func (s *Store) unmergedVersions() int64 {
+	return s.compaction.removed.Load() - s.compaction.removedAtMerge.Load()
 }
 
-// Reclaim frees the disk space of deleted versions by compacting Pebble's tables, which Pebble alone would do only
-// after further writes. Versions that an open snapshot sees stay. If wait is not nil, it is called until no such
-// snapshot is open. The errors are those of wait and of store.DB.Merge.
-func (s *Store) Reclaim(ctx context.Context, wait func() error) error {
-	deleted, removed := s.DeletedRevision(), s.compaction.removed.Load()
-	seqNum, err := s.db.FlushSeqNum()
-	if err != nil {
-		return err
+// sweptBytes returns the size of all deleted versions. Only the difference between two results has a meaning.
+func (s *Store) sweptBytes() int64 {
+	return s.replaced.total(s.sweptRevision()) + s.compaction.removed.Load()*versionOverhead
+}
+
+// needsMerge reports whether merging the deletions pays: because of the size of the deleted versions, or because there
+// are more of them than others, so that lists mostly step over their marks. Pebble's own merges may have freed some.
+func (s *Store) needsMerge() bool {
+	c, versions := s.Counts(), s.unmergedVersions()
+	garbage, history := s.replaced.split(s.sweptRevision())
+	if garbage += versions * versionOverhead; garbage < store.MinGarbageBytes {
+		return false
 	}
-	pinned := s.db.HasSnapshotBefore(seqNum)
-	for ; pinned && wait != nil; pinned = s.db.HasSnapshotBefore(seqNum) {
-		if err := wait(); err != nil {
+	// While a sweep is in its first half, one merge at its end does the work of many.
+	if s.unsweptVersions() > versions {
+		return false
+	}
+	return versions > c.Versions || garbage*garbageShare >= garbage+history+c.LiveBytes+c.Versions*versionOverhead
+}
+
+// Reclaim frees the garbage that is worth it. It never waits for readers: what they pin becomes garbage again when they
+// end. The errors are those of store.DB.Merge.
+func (s *Store) Reclaim(ctx context.Context) error { return s.reclaim(ctx, s.needsMerge()) }
+
+// reclaim merges the deletions if merge is set, and then rewrites the files that have much waste.
+func (s *Store) reclaim(ctx context.Context, merge bool) (err error) {
+	if merge {
+		// Later deletions may miss the merge, so they stay counted.
+		swept, removed := s.sweptRevision(), s.compaction.removed.Load()
+		if err = s.db.Merge(ctx); err == nil {
+			s.compaction.removedAtMerge.Store(removed)
+			s.replaced.freed(swept)
+		} else if !errors.Is(err, store.ErrNoRoom) {
 			return err
 		}
 	}
-	if err := s.db.Merge(ctx); err != nil {
-		return err
-	}
-	s.compaction.removedAtMerge.Store(removed)
-	if !pinned {
-		s.replaced.freed(deleted)
-	}
-	return nil
+	// This may make room for a merge that did not fit.
+	return cmp.Or(s.db.FreeWaste(ctx), err)
 }
 
 // MakeRoom keeps the deletions of a compaction from filling the disk: they take space until Pebble's tables are merged,
@@ -97,7 +124,7 @@ func (s *Store) MakeRoom(ctx context.Context) error {
 	if s.db.Manual() || uint64(s.compaction.bytesSinceMerge) <= s.db.Free()/4 {
 		return nil
 	}
-	err := s.Reclaim(ctx, nil)
+	err := s.reclaim(ctx, true)
 	if err == nil || errors.Is(err, store.ErrNoRoom) {
 		// More deletions make the merges smaller, so they go on even if a merge did not fit.
 		err = s.db.SpaceToFlush()

@@ -11,6 +11,22 @@ import (
 	"holdfast/internal/lib/ident"
 )
 
+func (w *harness) space() Space {
+	w.t.Helper()
+	s, err := w.s.Space()
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	return s
+}
+
+func (w *harness) reclaim() {
+	w.t.Helper()
+	if err := w.s.Reclaim(w.t.Context()); err != nil {
+		w.t.Fatal(err)
+	}
+}
+
 // The size in use includes history until it is compacted, also after a restart. Reclaim then frees
 // its space, although most versions of the store stay.
 func TestSizes(t *testing.T) {
@@ -33,8 +49,9 @@ func TestSizes(t *testing.T) {
 		} else if err := w.db.Flush(); err != nil {
 			t.Fatal(err)
 		}
-		if s := w.s.Sizes(); s.Live > 600_000 || s.InUse < 4_900_000 || s.InUse < s.Disk*9/10 || w.s.NeedsReclaim() {
-			t.Errorf("with 5 MB of history: %+v, wasteful: %v", s, w.s.NeedsReclaim())
+		w.reclaim()
+		if s := w.s.Sizes(); s.Live > 600_000 || s.InUse < 4_900_000 || s.InUse < s.Disk*9/10 || w.space().Due {
+			t.Errorf("with 5 MB of history: %+v, wasteful: %v", s, w.space().Due)
 		}
 		view, err := w.s.View()
 		if err != nil {
@@ -42,23 +59,23 @@ func TestSizes(t *testing.T) {
 		}
 		w.compact(w.s.Revision())
 		w.deleteAll()
-		if s := w.s.Sizes(); s.InUse > 700_000 || !w.s.NeedsReclaim() {
-			t.Errorf("after the compaction: %+v, wasteful: %v", s, w.s.NeedsReclaim())
+		if s := w.s.Sizes(); s.InUse > 700_000 || !w.space().Due {
+			t.Errorf("after the compaction: %+v, wasteful: %v", s, w.space().Due)
 		}
-		if restart { // the deletions reach the last level while the view keeps their rows
-			if err := w.db.Merge(t.Context()); err != nil {
-				t.Fatal(err)
-			}
+		w.reclaim() // the deletions reach the last level while the view keeps their rows
+		if s := w.space(); s.Pinned < 4_000_000 || s.Due {
+			t.Errorf("beside a view: %+v", s)
 		}
-		if err := w.s.Reclaim(t.Context(), view.Close); err != nil { // it waits for the view
-			t.Fatal(err)
+		if err := view.Close(); err != nil || !w.space().Due {
+			t.Errorf("after the view: %+v, %v", w.space(), err)
 		}
+		w.reclaim()
 		// Pebble removes a replaced table when its own background work has released it.
 		for end := time.Now().Add(20 * time.Second); w.db.Usage() > 700_000 && time.Now().Before(end); {
 			time.Sleep(time.Millisecond)
 		}
-		if files := w.db.Usage(); files > 700_000 || w.s.NeedsReclaim() {
-			t.Errorf("after Reclaim the files have %d bytes, wasteful: %v", files, w.s.NeedsReclaim())
+		if files := w.db.Usage(); files > 700_000 || w.space().Due {
+			t.Errorf("after Reclaim the files have %d bytes, wasteful: %v", files, w.space().Due)
 		}
 		w.check()
 	}

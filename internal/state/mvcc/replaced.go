@@ -63,6 +63,13 @@ func (r *replacedBytes) upTo(revision ident.Revision) int64 {
 	return r.merged
 }
 
+// total is upTo for a caller without the lock.
+func (r *replacedBytes) total(revision ident.Revision) int64 {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.upTo(revision)
+}
+
 // split returns the size of the replaced rows that are deleted up to a revision and still take disk
 // space, and the size of the later ones.
 func (r *replacedBytes) split(deleted ident.Revision) (garbage, history int64) {

@@ -26,11 +26,11 @@ const (
 	// LargeValueBytes is the size from which a value goes into a blob file.
 	LargeValueBytes = 8 << 10
 	// blobDepth is how many blob files may have values of one key range. A merge that finds more copies the values.
-	// Copying pays only for small files, so one more is allowed for each bytesPerDepth of all blob files. With up to
-	// maxBlobDepth, the files of a scan stay open.
+	// Copying pays only for small files, so one more is allowed for each bytesPerDepth of the values that are in use.
 	blobDepth     = 48
 	bytesPerDepth = 2 << 20
-	maxBlobDepth  = DefaultMaxOpenFiles / 2
+	// minBlobDepth is the lowest limit that Pebble allows.
+	minBlobDepth = 1
 	// wideTables is the number of tables above which a merge leaves that to later, smaller ones. Pebble limits a merge of
 	// level 0 by its tables alone. With their values it may have gigabytes, and writes would wait until it ends.
 	wideTables = 48
@@ -46,47 +46,64 @@ func IsDataFile(name string) bool { return strings.HasSuffix(name, ".sst") || is
 // UseBlobs lets the store write blob files. Call it once no release without them can run on the store.
 func (db *DB) UseBlobs() {
 	db.monitor.blobs.Store(true)
-	db.useBlobs.Do(func() { wakeup.Signal(db.NeedsTidy) })
+	db.useBlobs.Do(func() { wakeup.Signal(db.monitor.changed) })
 }
 
 // blobPolicy tells Pebble what the next flush or merge does with large values. A blob file is removed when no table
 // refers to it, so only a merge that copies values frees the deleted ones beside them. Pebble's own rewriting of blob
 // files stays off, because it ignores failed writes and panics on damage.
 func (a *monitor) blobPolicy() pebble.ValueSeparationPolicy {
-	p := pebble.ValueSeparationPolicy{Enabled: a.blobs.Load(), MinimumSize: LargeValueBytes, TargetGarbageRatio: 1}
-	switch {
-	case a.copying.Load() > 0:
-	case a.wide.Load() > 0:
-		p.MaxBlobReferenceDepth = math.MaxInt32
-	case !a.disk.wasScarce.Load():
-		p.MaxBlobReferenceDepth = min(blobDepth+int(a.blobBytes.Load()/bytesPerDepth), maxBlobDepth)
+	return pebble.ValueSeparationPolicy{
+		Enabled:               a.blobs.Load(),
+		MinimumSize:           LargeValueBytes,
+		MaxBlobReferenceDepth: max(int(a.nextDepth.Load()), minBlobDepth),
+		TargetGarbageRatio:    1,
 	}
-	return p
 }
 
-// countWide adds n to the number of wide merges, if this is one. Pebble announces a merge before it calls blobPolicy.
-func (a *monitor) countWide(merge pebble.CompactionInfo, n int32) {
+// depthFor returns the blob reference depth above which a merge copies values. Pebble announces each merge just
+// before it calls blobPolicy. Of two merges that begin at once, one may get the other's depth, which costs only time.
+func (a *monitor) depthFor(merge pebble.CompactionInfo) int {
 	tables := 0
 	for _, level := range merge.Input {
 		tables += len(level.Tables)
 	}
-	if tables > wideTables {
-		a.wide.Add(n)
+	switch {
+	case a.rewriting.Load().endsWith(merge):
+		return minBlobDepth
+	case tables > wideTables:
+		return math.MaxInt32
+	case a.disk.wasScarce.Load():
+		return minBlobDepth // a blob file that few tables share can be freed with little free space
+	}
+	return min(blobDepth+int(a.blobBytes.Load()/bytesPerDepth), a.maxBlobDepth)
+}
+
+// holdVersion returns Pebble's list of its current files, whose type Pebble does not export. current must be
+// db.DebugCurrentVersion. The list stays valid, and none of its files is removed, until release is called.
+func holdVersion[V comparable](db *DB, current func() V) (version V, release func(), err error) {
+	for {
+		version = current()
+		it, err := db.NewIter(nil)
+		if err != nil {
+			return version, nil, WrapRead("list the files of the store", err)
+		}
+		release = func() { _ = it.Close() } // it has read nothing, so it has no error
+		// An iterator holds the version that was current when it was opened. That is ours if it is still current.
+		if version == current() {
+			return version, release, nil
+		}
+		release()
 	}
 }
 
-// eachBlob calls visit for the current blob files, none of which is removed meanwhile. Pebble names them only in its
-// version, which the iterator keeps alive.
+// eachBlob calls visit for the current blob files, none of which is removed meanwhile.
 func (db *DB) eachBlob(visit func(TableFile)) error {
-	version := db.DebugCurrentVersion()
-	it, err := db.NewIter(nil)
+	version, release, err := holdVersion(db, db.DebugCurrentVersion)
 	if err != nil {
-		return WrapRead("list the blob files", err)
+		return err
 	}
-	defer it.Close()
-	if version != db.DebugCurrentVersion() {
-		return db.eachBlob(visit)
-	}
+	defer release()
 	for f := range version.BlobFiles.All() {
 		number := uint64(f.Physical.FileNum)
 		visit(TableFile{number, db.monitor.disk.blobPath(number), f.Physical.Size})

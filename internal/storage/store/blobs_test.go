@@ -69,7 +69,7 @@ func blobNames(db *DB) []string {
 	return slices.DeleteFunc(names, func(name string) bool { return !isBlob(name) })
 }
 
-// withLargeValues returns a store whose large values were written into tables, and then moved by Tidy.
+// withLargeValues returns a store whose large values were written into tables, and then moved into blob files.
 func withLargeValues(t *testing.T, fs vfs.FS) *DB {
 	t.Helper()
 	mustAll(t, Create(fs, "data/store", testIdentity, nil))
@@ -77,12 +77,11 @@ func withLargeValues(t *testing.T, fs vfs.FS) *DB {
 	for i := range largeRecords {
 		mustAll(t, db.Set(filledKey(i), largeValue(i), pebble.NoSync))
 	}
-	if mustAll(t, db.Flush(), db.Tidy(t.Context())); len(blobNames(db)) > 0 {
+	if mustAll(t, db.Flush(), separateAll(t, db)); len(blobNames(db)) > 0 {
 		t.Fatal("there are blob files while an older release may still open the store")
 	}
 	db.UseBlobs()
-	<-db.NeedsTidy
-	if mustAll(t, db.Tidy(t.Context())); db.Metrics().BlobFiles.ValueSize != largeRecords*3*LargeValueBytes {
+	if mustAll(t, separateAll(t, db)); db.Metrics().BlobFiles.ValueSize != largeRecords*3*LargeValueBytes {
 		t.Fatalf("the blob files have %+v", db.Metrics().BlobFiles)
 	}
 	return db
@@ -94,7 +93,7 @@ func TestBlobSpace(t *testing.T) {
 	mustAll(t, withLargeValues(t, disk).Close(true))
 	db := testOpen(t, disk, Options{})
 	before := blobNames(db)
-	if mustAll(t, db.Delete(filledKey(0), pebble.NoSync), db.Merge(t.Context())); !slices.Equal(before, blobNames(db)) {
+	if mustAll(t, db.Delete(filledKey(0), pebble.NoSync), reclaim(t, db)); !slices.Equal(before, blobNames(db)) {
 		t.Errorf("one deletion has replaced %v by %v", before, blobNames(db))
 	}
 	mustAll(t, db.Purge(t.Context(), func() error { db.TestOnlyWaitForCleaning(); return nil }))
@@ -105,7 +104,7 @@ func TestBlobSpace(t *testing.T) {
 	for i := 0; i < largeRecords; i += 2 {
 		mustAll(t, db.Delete(filledKey(i), pebble.NoSync))
 	}
-	mustAll(t, db.Merge(t.Context()))
+	mustAll(t, reclaim(t, db))
 	db.TestOnlyWaitForCleaning()
 	if used, said := disk.used(), int64(db.Usage()); used > full*6/10 || said < used*9/10 || said > used*11/10 {
 		t.Errorf("%d of %d bytes are left, and the store says %d", used, full, said)
@@ -141,9 +140,9 @@ func TestBlobLostWhileOpen(t *testing.T) {
 func TestUnfinishedBlobIsRemoved(t *testing.T) {
 	disk := newSmallDisk(1 << 40)
 	db := withLargeValues(t, disk)
-	before := blobNames(db)
 	disk.size.Store(disk.used() + 2<<20)
-	mustAll(t, db.deleteRangeKeys(), db.Flush())
+	mustAll(t, db.Set(filledKey(0), largeValue(0), pebble.NoSync), db.deleteRangeKeys(allKeys), db.Flush())
+	before := blobNames(db)
 	if err := db.Compact(t.Context(), firstKey, lastKey, false); !errors.Is(err, ErrNoRoom) {
 		t.Fatalf("the merge says %v", err)
 	}
@@ -168,11 +167,11 @@ func TestEveryBlobWriteFails(t *testing.T) {
 			mustAll(t, Create(fs, "data/store", testIdentity, nil))
 			db := testOpen(t, fs, Options{ManualCompactions: true})
 			db.UseBlobs()
-			db.monitor.copying.Add(1)
+			db.monitor.rewriting.Store(&rewriting{KeyRange: allKeys})
 			mustAll(t, db.Set(filledKey(0), largeValue(0), pebble.NoSync), db.Flush(), db.Set(filledKey(1), largeValue(1), pebble.NoSync))
 			work := db.Flush
 			if merge {
-				mustAll(t, db.deleteRangeKeys(), db.Flush())
+				mustAll(t, db.deleteRangeKeys(allKeys), db.Flush())
 				work = func() error { return db.Compact(t.Context(), firstKey, lastKey, false) }
 			}
 			left.Store(n)
@@ -215,7 +214,7 @@ func TestTidyRemovesMarks(t *testing.T) {
 	for range tidySkipped/deleted + 2 {
 		scan()
 	}
-	if len(db.NeedsTidy) == 0 {
+	if !db.NeedsTidy() {
 		t.Fatal("the store does not ask for a merge")
 	}
 	if mustAll(t, db.Tidy(t.Context())); scan() > 2 {
@@ -252,21 +251,38 @@ func TestDepthGrowsWithBlobs(t *testing.T) {
 	value := make([]byte, 3*bytesPerDepth)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(value)
 	mustAll(t, db.Set(filledKey(0), value, pebble.NoSync), db.Flush())
-	if bytes, depth := db.Measure(), db.monitor.blobPolicy().MaxBlobReferenceDepth; depth != blobDepth+3 {
+	if bytes, depth := db.Measure(), db.monitor.depthFor(pebble.CompactionInfo{}); depth != blobDepth+3 {
 		t.Errorf("a store of %d bytes has the depth %d", bytes, depth)
 	}
 }
 
-// On a scarce disk a merge copies values. The store then asks for Tidy, which frees the old copies.
-func TestScarceDiskAsksForTidy(t *testing.T) {
-	disk := newSmallDisk(100 << 20)
-	db := withLargeValues(t, disk)
-	defer db.Close(false)
-	for len(db.NeedsTidy) > 0 {
-		<-db.NeedsTidy
-	}
-	mustAll(t, db.Set(filledKey(1), largeValue(0), pebble.NoSync), db.Compact(t.Context(), firstKey, lastKey, false))
-	if len(db.NeedsTidy) == 0 {
-		t.Error("the store does not ask for Tidy")
+// The files of a scan stay open however few the store may open, and Pebble's options are valid in every state.
+func TestDepthLimits(t *testing.T) {
+	merge := pebble.CompactionInfo{Input: []pebble.LevelInfo{{Tables: make([]pebble.TableInfo, 1)}}}
+	merge.Input[0].Tables[0].Largest.UserKey, merge.Output.Level = lastKey, 6
+	for _, c := range []struct {
+		files, want       int
+		scarce, rewriting bool
+	}{
+		{files: 1000, want: 500},
+		{files: 32, want: 16},
+		{files: 1, want: 1},
+		{files: 1000, scarce: true, want: 1},
+		{files: 1000, rewriting: true, want: 1},
+	} {
+		a := newMonitor(nil)
+		p := pebbleOptions(vfs.NewMem(), Options{MaxOpenFiles: c.files}, a)
+		p.EnsureDefaults()
+		a.blobs.Store(true)
+		mustAll(t, p.Validate())
+		a.blobBytes.Store(1 << 40)
+		a.disk.wasScarce.Store(c.scarce)
+		if c.rewriting {
+			a.rewriting.Store(&rewriting{KeyRange: allKeys})
+		}
+		p.EventListener.CompactionBegin(merge)
+		if mustAll(t, p.Validate()); a.blobPolicy().MaxBlobReferenceDepth != c.want {
+			t.Errorf("%+v: the policy is %+v", c, a.blobPolicy())
+		}
 	}
 }

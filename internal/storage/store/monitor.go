@@ -22,18 +22,19 @@ type monitor struct {
 	onFailure   func(error)
 	failedCh    chan struct{} // closed at the first failure
 	closing     chan struct{} // closed when closing starts, or opening is given up
-	needsTidy   chan struct{} // DB.NeedsTidy
+	changed     chan struct{} // see DB.Changed
 	closeOnce   sync.Once
 	flushes     atomic.Uint64 // number of flushes that have ended, successfully or not
-	mergeHolds  atomic.Int32  // number of holders that want no compaction to start; see DB.HoldMerges
 	stalled     atomic.Bool   // writes wait for flushes or compactions
 	stallWrites atomic.Uint64 // writes to tables while stalled was set
 	disk        diskSpace
 	spans       spans
-	blobs       atomic.Bool   // large values go into blob files
-	copying     atomic.Int32  // number of callers that want merges to copy the values of blob files
-	blobBytes   atomic.Uint64 // of all blob files, at the last call of DB.Measure
-	wide        atomic.Int32  // running merges of more than wideTables tables
+	rewriting   atomic.Pointer[rewriting] // nil unless a rewrite is under way
+
+	blobs        atomic.Bool   // large values go into blob files
+	blobBytes    atomic.Uint64 // in use in all blob files, at the last call of DB.Measure
+	maxBlobDepth int           // with up to this depth, the files of a scan stay open
+	nextDepth    atomic.Int32  // for the merge that has begun last; see depthFor
 
 	flushBlobErr, mergeBlobErr atomic.Pointer[error] // see output
 
@@ -43,7 +44,13 @@ type monitor struct {
 }
 
 func newMonitor(onFailure func(error)) *monitor {
-	return &monitor{onFailure: onFailure, failedCh: make(chan struct{}), closing: make(chan struct{}), needsTidy: make(chan struct{}, 1)}
+	return &monitor{
+		onFailure: onFailure,
+		failedCh:  make(chan struct{}),
+		closing:   make(chan struct{}),
+		changed:   make(chan struct{}, 1),
+		spans:     spans{turn: make(chan struct{}, 1)},
+	}
 }
 
 // fail stores the first failure and reports it to the owner.
@@ -82,16 +89,12 @@ func (a *monitor) close(db *pebble.DB) error {
 func (a *monitor) listener() *pebble.EventListener {
 	return &pebble.EventListener{
 		CompactionBegin: func(info pebble.CompactionInfo) {
-			a.countWide(info, 1)
+			a.nextDepth.Store(int32(a.depthFor(info)))
 			a.disk.mergeBegins()
 		},
 		CompactionEnd: func(info pebble.CompactionInfo) {
-			a.countWide(info, -1)
 			a.disk.mergeEnds(info.Err)
-			// The merge may have copied values, and their old blob files stay while other tables refer to them.
-			if a.disk.wasScarce.Load() && a.disk.wroteBlobs.Load() && info.Err == nil {
-				wakeup.Signal(a.needsTidy)
-			}
+			wakeup.Signal(a.changed)
 		},
 		BackgroundError: func(err error) {
 			if errors.Is(err, ErrNoRoom) {
@@ -102,7 +105,10 @@ func (a *monitor) listener() *pebble.EventListener {
 		DataCorruption: func(info pebble.DataCorruptionInfo) {
 			a.fail(&Corruption{File: info.Path, Offset: blockOffset(info.Details), Err: info.Details})
 		},
-		FlushEnd:        func(pebble.FlushInfo) { a.flushes.Add(1) },
+		FlushEnd: func(pebble.FlushInfo) {
+			a.flushes.Add(1)
+			wakeup.Signal(a.changed)
+		},
 		WriteStallBegin: func(pebble.WriteStallBeginInfo) { a.stalled.Store(true) },
 		WriteStallEnd:   func() { a.stalled.Store(false) },
 	}

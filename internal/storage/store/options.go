@@ -56,18 +56,12 @@ type Options struct {
 	OnFailure func(error)                      // called once, on failure; the member must stop
 }
 
-// merges returns how many of Pebble's compactions may run at a time, usually and at most. If held is true, the usual
-// number is 0. Pebble does not promise to support that; up to v2.1.7 it then runs those that are requested, and more
-// when it has much to do.
-func (o *Options) merges(held bool) (usual, most int) {
-	usual, most = 1, 2
+// merges returns how many of Pebble's compactions may run at a time, usually and at most.
+func (o *Options) merges() (usual, most int) {
 	if o.SerialCompactions != nil && o.SerialCompactions() {
-		most = 1
+		return 1, 1
 	}
-	if held {
-		usual = 0
-	}
-	return usual, most
+	return 1, 2
 }
 
 // blockBytes is the size of a block. With Pebble's header it takes 16 KiB of memory. Go would round a larger one up to 18.
@@ -86,6 +80,7 @@ func pebbleOptions(fs vfs.FS, o Options, a *monitor) *pebble.Options {
 	o.MaxOpenFiles = cmp.Or(o.MaxOpenFiles, DefaultMaxOpenFiles)
 	a.disk.fs, a.disk.levelBytes, a.disk.postpone = fs, uint64(o.LevelBytes), o.Postpone
 	a.spans.disk, a.spans.bytes = &a.disk, uint64(o.LevelBytes)/2
+	a.maxBlobDepth = max(o.MaxOpenFiles/2, minBlobDepth)
 	p := &pebble.Options{
 		FS:                          &guardedFS{fs, a},
 		Comparer:                    Comparer,
@@ -99,7 +94,7 @@ func pebbleOptions(fs vfs.FS, o Options, a *monitor) *pebble.Options {
 		L0CompactionFileThreshold:   500,
 		L0StopWritesThreshold:       l0StopWrites,
 		LBaseMaxBytes:               o.LevelBytes,
-		CompactionConcurrencyRange:  func() (int, int) { return o.merges(a.mergeHolds.Load() > 0) },
+		CompactionConcurrencyRange:  o.merges,
 		MaxManifestFileSize:         max(o.LevelBytes/16, 256<<10), // Pebble's 128 MiB would fill a small disk
 		BytesPerSync:                1 << 20,
 		EventListener:               a.listener(),
@@ -134,10 +129,12 @@ func pebbleOptions(fs vfs.FS, o Options, a *monitor) *pebble.Options {
 		p.TargetFileSizes[i] = min(2*p.TargetFileSizes[i-1], o.LevelBytes)
 	}
 	p.Experimental.SpanPolicyFunc = func(start []byte) (_ pebble.SpanPolicy, end []byte, _ error) {
-		if o.Postpone != nil {
-			end = a.tableEnd(start)
+		policy := pebble.SpanPolicy{DisableValueSeparationBySuffix: o.InlineVersions}
+		if a.rewriting.Load().inlines(start) {
+			policy.ValueStoragePolicy = pebble.ValueStorageLowReadLatency
+			policy.DisableValueSeparationBySuffix = true // value blocks would hold the large values in memory
 		}
-		return pebble.SpanPolicy{DisableValueSeparationBySuffix: o.InlineVersions}, end, nil
+		return policy, a.tableEnd(start), nil
 	}
 	p.Experimental.ValueSeparationPolicy = a.blobPolicy
 	return p

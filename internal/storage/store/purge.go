@@ -18,25 +18,37 @@ import (
 // errors are those of wait and of Merge. Purge may be interrupted at any point: it changes no record.
 func (db *DB) Purge(ctx context.Context, wait func() error) error {
 	now, err := db.FlushSeqNum()
+	db.waitingPurges.Add(1)
 	for err == nil && db.HasSnapshotBefore(now) {
 		err = wait()
 	}
+	db.waitingPurges.Add(-1)
 	if err != nil {
 		return err
 	}
-	db.monitor.copying.Add(1)
-	defer db.monitor.copying.Add(-1)
+	if err := db.purgeTables(ctx); err != nil {
+		return err
+	}
+	if err := db.purgeBlobs(ctx); err != nil {
+		return err
+	}
+	return db.awaitRemovals(wait)
+}
+
+// PurgeWaits reports whether a Purge waits for snapshots. A reader that can continue in a new snapshot should do so.
+func (db *DB) PurgeWaits() bool { return db.waitingPurges.Load() > 0 }
+
+// purgeTables merges every table into the last level. Then no table has a deleted record, or refers to its value.
+func (db *DB) purgeTables(ctx context.Context) error {
 	old, _, err := db.tableNames()
 	if err != nil {
 		return err
 	}
-	// The store has no range keys, so this deletes nothing. But it overlaps every table, and merging
-	// it rewrites them all. Pebble would otherwise leave the last level alone.
-	if err := db.deleteRangeKeys(); err != nil {
+	if err := db.deleteRangeKeys(allKeys); err != nil {
 		return err
 	}
 	for {
-		if err := db.merge(ctx, firstKey, lastKey); err != nil {
+		if err := db.merge(ctx, allKeys); err != nil {
 			return err
 		}
 		current, merged, err := db.tableNames()
@@ -47,18 +59,39 @@ func (db *DB) Purge(ctx context.Context, wait func() error) error {
 			continue
 		}
 		for name := range old {
-			if current[name] {
+			if current[name] && !isBlob(name) {
 				return fmt.Errorf("the table %s was not rewritten", name)
 			}
 		}
-		return db.awaitRemovals(wait)
+		return nil
 	}
 }
 
-// deleteRangeKeys deletes nothing, but overlaps every table, so that the next merge (compaction) rewrites them all.
-func (db *DB) deleteRangeKeys() (err error) {
-	defer Recover(&err)
-	return WrapRead("mark all tables for a merge", db.RangeKeyDelete(firstKey, lastKey, pebble.NoSync))
+// purgeBlobs replaces all blob files. It follows purgeTables, so later merges cannot copy a deleted value: only the
+// files that exist now may have one.
+func (db *DB) purgeBlobs(ctx context.Context) error {
+	all, err := db.survey(allKeys)
+	old := make(map[uint64]bool)
+	for _, id := range all.blobs {
+		old[id] = true
+	}
+	isOld := func(id uint64) bool { return old[id] }
+	for again := false; err == nil && slices.ContainsFunc(all.blobs, isOld); again = true {
+		err = db.eachSpan(ctx, allKeys, func(span pebble.KeyRange) error {
+			s, err := db.survey(span)
+			if err != nil || !slices.ContainsFunc(s.blobs, isOld) {
+				return err
+			}
+			if again {
+				s.depth = minBlobDepth // the way through the tables drops the references, whatever is written meanwhile
+			}
+			return db.rewrite(ctx, span, s.depth)
+		})
+		if err == nil {
+			all, err = db.survey(allKeys)
+		}
+	}
+	return err
 }
 
 // tableNames returns the names of the tables and blob files. merged reports that no table above the last level has a

@@ -103,10 +103,10 @@ func TestMergeOnAFullDisk(t *testing.T) {
 			if err := r.Commit(t.Context()); err != nil {
 				t.Fatal(err)
 			}
-			err := db.Merge(t.Context())
+			err := reclaim(t, db)
 			for try := 0; errors.Is(err, ErrNoRoom) && try < 20; try++ { // old tables are removed in the background
 				db.TestOnlyWaitForCleaning()
-				err = db.Merge(t.Context())
+				err = reclaim(t, db)
 			}
 			db.TestOnlyWaitForCleaning()
 			if after := disk.used(); err != nil || after > before*85/100 || disk.full.Load() {
@@ -120,7 +120,6 @@ func TestMergeOnAFullDisk(t *testing.T) {
 func TestMergeIsGivenUp(t *testing.T) {
 	disk := newSmallDisk(1 << 30)
 	db := filled(t, disk)
-	defer db.HoldMerges()()
 	// With much free space, the flush makes one table that covers the whole store.
 	if err := errors.Join(db.Delete(filledKey(0), pebble.NoSync), db.Delete(filledKey(filledRecords-1), pebble.NoSync), db.Flush()); err != nil {
 		t.Fatal(err)

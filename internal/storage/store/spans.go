@@ -2,6 +2,7 @@ package store
 
 import (
 	"bytes"
+	"context"
 	"slices"
 	"sort"
 	"sync/atomic"
@@ -12,15 +13,25 @@ import (
 // The bounds of all keys of a store.
 var firstKey, lastKey = []byte{0, 0}, []byte{0xff, 0}
 
+var allKeys = pebble.KeyRange{Start: firstKey, End: lastKey}
+
+// Under load each span costs a flush, which writes a table for each span. So unless disk space is scarce, spans grow
+// until the store has fewSpans of them, or they have spanGrowth times their least size.
+const (
+	fewSpans   = 8
+	spanGrowth = 8
+)
+
 // spans divides the keys of a store into ranges with about the same number of bytes in tables.
 // A merge (a compaction of Pebble) takes a table and everything below it, and frees nothing before it has ended. A
 // small table of deletions can cover the whole store, and its merge would then need room for a second copy. So new
-// tables end where a span ends, while disk space is scarce or Merge runs.
+// tables end where a span ends, while disk space is scarce or DB.eachSpan runs.
 type spans struct {
 	db      atomic.Pointer[pebble.DB] // nil while the store is being opened
 	disk    *diskSpace
-	bytes   uint64       // of one span
-	merging atomic.Int32 // number of running calls of Merge
+	bytes   uint64                   // of one span, at least
+	turn    chan struct{}            // holds a token while DB.eachSpan runs
+	working atomic.Pointer[[][]byte] // the bounds of its spans
 	last    atomic.Pointer[spanEnds]
 }
 
@@ -30,12 +41,19 @@ type spanEnds struct {
 	keys    [][]byte
 }
 
-// ends returns the keys that divide the store into ranges of about s.bytes of tables each, so that one range can be
-// compacted with little free space. flushes is the number of flushes so far; the result is cached until it changes.
+// ends returns the keys at which spans end. flushes is the number of flushes so far; the result is cached until it
+// changes.
 func (s *spans) ends(flushes uint64) [][]byte {
 	if last := s.last.Load(); last != nil && last.flushes == flushes {
 		return last.keys
 	}
+	keys := s.findEnds()
+	s.last.Store(&spanEnds{flushes, keys})
+	return keys
+}
+
+// findEnds returns the keys that divide the current tables into spans.
+func (s *spans) findEnds() (keys [][]byte) {
 	db := s.db.Load()
 	if db == nil {
 		return nil
@@ -47,17 +65,54 @@ func (s *spans) ends(flushes uint64) [][]byte {
 	tables := slices.Concat(levels...)
 	s.disk.addBlobSizes(tables)
 	slices.SortFunc(tables, func(a, b pebble.SSTableInfo) int { return Compare(a.Smallest.UserKey, b.Smallest.UserKey) })
-	var keys [][]byte
+	limit := s.bytes
+	if !s.disk.scarce() {
+		total := uint64(0)
+		for _, t := range tables {
+			total += t.Size
+		}
+		limit = min(max(total/fewSpans, s.bytes), spanGrowth*s.bytes)
+	}
 	size, begin := uint64(0), firstKey
 	for _, t := range tables {
-		if size > 0 && size+t.Size > s.bytes && Compare(begin, t.Smallest.UserKey) < 0 {
+		if size > 0 && size+t.Size > limit && Compare(begin, t.Smallest.UserKey) < 0 {
 			size, begin = 0, bytes.Clone(t.Smallest.UserKey)
 			keys = append(keys, begin)
 		}
 		size += t.Size
 	}
-	s.last.Store(&spanEnds{flushes, keys})
 	return keys
+}
+
+// divide returns the spans of a key range, in order.
+func (s *spans) divide(keys pebble.KeyRange) (all []pebble.KeyRange) {
+	start := keys.Start
+	for _, end := range append(s.findEnds(), lastKey) {
+		if end = slices.MinFunc([][]byte{end, keys.End}, Compare); Compare(start, end) < 0 {
+			all = append(all, pebble.KeyRange{Start: start, End: end})
+			start = end
+		}
+	}
+	return all
+}
+
+// begin waits for its turn and returns the spans of a key range. New tables end at their bounds until finish is called.
+func (s *spans) begin(ctx context.Context, keys pebble.KeyRange) (all []pebble.KeyRange, finish func(), err error) {
+	select {
+	case s.turn <- struct{}{}:
+	case <-ctx.Done():
+		return nil, nil, ctx.Err()
+	}
+	all = s.divide(keys)
+	bounds := [][]byte{keys.Start}
+	for _, span := range all {
+		bounds = append(bounds, span.End)
+	}
+	s.working.Store(&bounds)
+	return all, func() {
+		s.working.Store(nil)
+		<-s.turn
+	}, nil
 }
 
 // endAfter returns the first of ends that is above key, or nil.
@@ -69,9 +124,15 @@ func endAfter(ends [][]byte, key []byte) []byte {
 }
 
 // tableEnd returns the key before which a new table that begins with start must end, or nil.
-func (a *monitor) tableEnd(start []byte) []byte {
-	if a.spans.merging.Load() == 0 && !a.disk.scarce() {
-		return nil
+func (a *monitor) tableEnd(start []byte) (end []byte) {
+	if bounds := a.spans.working.Load(); bounds != nil {
+		end = endAfter(*bounds, start)
 	}
-	return endAfter(a.spans.ends(a.flushes.Load()), start)
+	if a.disk.postpone == nil || !a.disk.scarce() {
+		return end
+	}
+	if next := endAfter(a.spans.ends(a.flushes.Load()), start); end == nil || next != nil && Compare(next, end) < 0 {
+		return next
+	}
+	return end
 }

@@ -65,8 +65,6 @@ import (
 type DB struct {
 	*pebble.DB
 	Identity ident.Identity
-	// NeedsTidy gets a value when the owner should call Tidy.
-	NeedsTidy chan struct{}
 
 	fs       vfs.FS
 	dir      string
@@ -79,6 +77,10 @@ type DB struct {
 	closeErr error
 	skipped  atomic.Int64                    // wasted steps of scans; see NoteScan
 	untidy   atomic.Pointer[pebble.KeyRange] // what Tidy merges next
+
+	garbage       garbageState
+	separation    separation
+	waitingPurges atomic.Int32
 }
 
 // Create makes a store in dir, which must not contain one, and creates missing parent directories. The store has the
@@ -175,7 +177,7 @@ func openUnverified(fs vfs.FS, dir string, o Options, readOnly bool) (*DB, error
 	}
 	a.spans.db.Store(pdb)
 	return &DB{
-		DB: pdb, NeedsTidy: a.needsTidy, fs: fs, dir: dir, monitor: a, manual: o.ManualCompactions,
+		DB: pdb, fs: fs, dir: dir, monitor: a, manual: o.ManualCompactions,
 		readers: readers{none: make(chan struct{}, 1)},
 	}, nil
 }
@@ -253,13 +255,21 @@ type Debt struct {
 	Sublevels    int32  // of level 0; a read looks into each of them
 	Obsolete     uint64 // bytes of tables that are no longer needed
 	LowDiskSpace bool   // merges may need the disk space of those tables
+
+	// The owner of the store adds the fractions of their pauses that merges and removals skip because of garbage.
+	MergeUrgency, RemovalUrgency float64
 }
 
 // Debt returns Pebble's backlog. Before the first flush Pebble does not know the number of sublevels in level 0, so
 // Debt assumes the worst: the number at which writes wait.
 func (db *DB) Debt() Debt {
 	m := db.Metrics()
-	d := Debt{m.MemTable.Count, m.Levels[0].Sublevels, m.Table.ObsoleteSize + m.BlobFiles.ObsoleteSize, db.monitor.disk.scarce()}
+	d := Debt{
+		Memtables:    m.MemTable.Count,
+		Sublevels:    m.Levels[0].Sublevels,
+		Obsolete:     m.Table.ObsoleteSize + m.BlobFiles.ObsoleteSize,
+		LowDiskSpace: db.monitor.disk.scarce(),
+	}
 	if db.Flushes() == 0 {
 		d.Sublevels = l0StopWrites
 	}
@@ -271,19 +281,31 @@ func (db *DB) Debt() Debt {
 func (d Debt) NearStall() bool { return d.Memtables >= 4 || d.Sublevels > l0StopWrites/4*3 }
 
 // Usage returns the size of the store on disk in bytes, including obsolete files that are not removed yet.
-func (db *DB) Usage() uint64 { return usage(db.Metrics()) }
+func (db *DB) Usage() uint64 { return db.usage(db.Metrics()) }
 
 // Measure is Usage for the owner, who should call it after flushes. It also adapts merges to the size of the blob files.
 func (db *DB) Measure() uint64 {
 	m := db.Metrics()
-	db.monitor.blobBytes.Store(m.BlobFiles.LiveSize)
-	return usage(m)
+	db.monitor.blobBytes.Store(part(m.BlobFiles.LiveSize, m.BlobFiles.ReferencedValueSize, m.BlobFiles.ValueSize))
+	return db.usage(m)
 }
 
-// usage corrects Pebble's sum, in which Local.LiveSize lacks the blob files that the store was opened with.
-func usage(m *pebble.Metrics) uint64 {
-	return m.DiskSpaceUsage() - m.BlobFiles.Local.LiveSize + m.BlobFiles.LiveSize
+// usage corrects Pebble's sum, which lacks the blob files that the store was opened with, and those that iterators
+// keep.
+func (db *DB) usage(m *pebble.Metrics) uint64 {
+	bytes := m.DiskSpaceUsage() - m.BlobFiles.Local.LiveSize + m.BlobFiles.LiveSize
+	if m.Table.ZombieCount > 0 {
+		bytes += db.garbage.heldBlobs.Load()
+	}
+	return bytes
 }
+
+// Changed gets a value when Garbage, NeedsTidy or NeedsSeparating may have a new result. Readers that release pinned
+// space do not cause one. Only the owner receives from it.
+func (db *DB) Changed() <-chan struct{} { return db.monitor.changed }
+
+// LevelBytes returns Options.LevelBytes, to which the sizes of tables and merges are proportional.
+func (db *DB) LevelBytes() uint64 { return db.monitor.disk.levelBytes }
 
 // Close closes the store. If flush is true, it flushes first; otherwise the next Open finds the store at its last
 // durable position. All snapshots and iterators must have been closed; see AwaitReaders. If a failure has ended one of

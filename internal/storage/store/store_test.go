@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -320,56 +319,12 @@ func FuzzIdentity(f *testing.F) {
 func TestUnhurried(t *testing.T) {
 	hurry := false
 	o := Options{SerialCompactions: func() bool { return !hurry }}
-	if _, most := o.merges(false); most != 1 {
+	if _, most := o.merges(); most != 1 {
 		t.Errorf("%d merges at a time without a hurry", most)
 	}
 	hurry = true
-	if _, most := o.merges(false); most != 2 {
+	if _, most := o.merges(); most != 2 {
 		t.Errorf("%d merges at a time in a hurry", most)
-	}
-}
-
-// While compactions are held back, Pebble starts none that it would start otherwise, but runs one
-// that is requested.
-func TestHoldMerges(t *testing.T) {
-	fs := vfs.NewMem()
-	if err := Create(fs, "data/store", testIdentity, nil); err != nil {
-		t.Fatal(err)
-	}
-	db := testOpen(t, fs, Options{})
-	merges := func() int64 {
-		m := db.Metrics().Compact
-		return m.DefaultCount + m.NumInProgress
-	}
-	gather := func() {
-		t.Helper()
-		for i := range uint64(8) { // too few flushes to make level 0 deep
-			if err := errors.Join(apply(db, i+1), apply(db, i+2), db.Flush()); err != nil {
-				t.Fatal(err)
-			}
-		}
-	}
-	release := db.HoldMerges()
-	gather()
-	before := merges() // Pebble may have run one when the store was opened
-	if err := errors.Join(db.Delete(AppendKey(nil, FamilyLease, "absent"), pebble.NoSync), db.Merge(t.Context())); err != nil {
-		t.Fatal(err)
-	}
-	asked := merges()
-	if asked == before {
-		t.Error("a merge that was asked for was not made")
-	}
-	gather()
-	if n := merges(); n != asked {
-		t.Errorf("%d merges were begun while they were held back", n-asked)
-	}
-	release()
-	gather()
-	for deadline := time.Now().Add(20 * time.Second); merges() == asked; {
-		if time.Now().After(deadline) {
-			t.Fatal("merges do not go on")
-		}
-		time.Sleep(time.Millisecond)
 	}
 }
 

@@ -29,18 +29,17 @@ func (db *DB) NoteScan(it *pebble.Iterator, bounds func() (lower, upper []byte))
 	db.skipped.Store(0)
 	lower, upper := bounds()
 	db.untidy.Store(&pebble.KeyRange{Start: bytes.Clone(lower), End: bytes.Clone(upper)})
-	wakeup.Signal(db.NeedsTidy)
+	wakeup.Signal(db.monitor.changed)
 }
 
-// Tidy runs the merges that reads need. It removes the marks of deleted records that scans have reported. Otherwise it
-// moves large values into blob files, in a store that was upgraded, restored or received, and frees the copies that merges
-// have left on a scarce disk. The errors are those of Merge.
+// NeedsTidy reports whether the owner should call Tidy.
+func (db *DB) NeedsTidy() bool { return !db.manual && db.untidy.Load() != nil }
+
+// Tidy removes the marks of deleted records that scans have reported. The errors are those of Merge.
 func (db *DB) Tidy(ctx context.Context) error {
-	if db.manual {
+	if !db.NeedsTidy() {
 		return nil
 	}
-	if keys := db.untidy.Swap(nil); keys != nil {
-		return db.merge(ctx, keys.Start, keys.End)
-	}
-	return db.rewriteIfWasteful(ctx)
+	defer db.untidy.Store(nil) // scans that ran meanwhile have reported the same marks
+	return db.merge(ctx, *db.untidy.Load())
 }

@@ -223,6 +223,7 @@ type Member struct {
 	Times   *revtime.Index            // of the last node
 
 	// Wrap may set these.
+	LevelBytes     int64
 	KVOptions      mvcc.Options
 	MachineOptions machine.Options
 
@@ -300,7 +301,10 @@ func (s *Member) Start() {
 	var err error
 	fail := func(error) {}
 	fs := s.Wrap(s)
-	s.Store, err = store.Open(fs, "store", s.ID, store.Options{BlockCacheBytes: 1 << 20, MemTableBytes: s.MemTable(), OnFailure: func(err error) { fail(err) }})
+	s.Store, err = store.Open(fs, "store", s.ID, store.Options{
+		BlockCacheBytes: 1 << 20, MemTableBytes: s.MemTable(), LevelBytes: s.LevelBytes,
+		OnFailure: func(err error) { fail(err) },
+	})
 	Check(s.T, err)
 	applied, err := s.Store.Applied()
 	Check(s.T, err)

@@ -1,0 +1,122 @@
+package node
+
+import (
+	"errors"
+	"time"
+
+	"holdfast/internal/lib/wakeup"
+	"holdfast/internal/storage/store"
+)
+
+// The space meter measures the garbage of the store, and applies the rule of spacerule.go. The reclaimer runs the
+// merges that Pebble would not run by itself. They are two goroutines, so that the urgency also rises during a long
+// merge.
+
+const (
+	// meterInterval is the least time between two measurements.
+	meterInterval = 250 * time.Millisecond
+	// noRoomPause is how long the reclaimer waits after a merge did not fit on the disk.
+	noRoomPause = 10 * time.Second
+)
+
+// watchSpace measures the store whenever it has changed, and wakes the reclaimer if it has work. An idle store costs
+// nothing. It returns when the store is closed or has failed.
+func (m maintenance) watchSpace() error {
+	n := m.node
+	for {
+		space, err := m.KV.Space()
+		if err != nil {
+			return err
+		}
+		r := &spaceReading{Space: space, at: n.now(), short: n.SpareDiskBytes() < 0}
+		r.slack = slackLevels * int64(m.DB.LevelBytes())
+		r.follow(m.space.Load())
+		m.space.Store(r)
+		if r.Due || m.DB.NeedsTidy() || m.DB.NeedsSeparating() {
+			wakeup.Signal(m.wakeReclaimer)
+		}
+		if err := Sleep(m.ctx, n.Clock, meterInterval); err != nil {
+			return err
+		}
+		if r.Pinned > 0 || r.Removing || m.reclaiming.Load() {
+			continue // these change without a signal
+		}
+		select {
+		case <-m.DB.Changed():
+		case <-m.wakeMeter:
+		case <-m.ctx.Done():
+			return nil
+		}
+	}
+}
+
+// urgency returns the fraction of its pauses that work for disk space skips now.
+func (h *Handle) urgency() float64 { return h.space.Load().urgency() }
+
+// shorten returns what the urgency leaves of a pause.
+func (h *Handle) shorten(pause time.Duration) time.Duration {
+	return time.Duration(float64(pause) * (1 - h.urgency()))
+}
+
+// reclaim runs the merges that are due, and then pauses.
+func (m maintenance) reclaim() error {
+	n := m.node
+	if n.Damaged() {
+		return nil
+	}
+	started := n.now()
+	err := m.runMerges()
+	if errors.Is(err, store.ErrNoRoom) {
+		return Sleep(m.ctx, n.Clock, noRoomPause)
+	}
+	ended := n.now()
+	pause := m.budget.spend(started, ended)
+	// The urgency may rise during the pause.
+	for err == nil && n.now()-ended < m.shorten(pause) {
+		err = Sleep(m.ctx, n.Clock, meterInterval)
+	}
+	return err
+}
+
+// runMerges frees garbage, and then runs the merges that make reads cheaper.
+func (m maintenance) runMerges() error {
+	m.reclaiming.Store(true)
+	defer wakeup.Signal(m.wakeMeter)
+	defer m.reclaiming.Store(false)
+	// The wake-up may be from before the last merges, so the store is measured again.
+	space, err := m.KV.Space()
+	if err == nil && space.Due {
+		err = m.KV.Reclaim(m.ctx)
+	}
+	if err == nil {
+		err = m.DB.Tidy(m.ctx)
+	}
+	if err != nil || !m.DB.NeedsSeparating() {
+		return err
+	}
+	work := m.node.Writers.UrgentWork(sweepThrottle, m.urgency)
+	return m.DB.SeparateStep(m.ctx, func() { work.Pause(m.ctx) })
+}
+
+// Debt returns the backlog of the current store. A closed store has none.
+func (n *Node) Debt() store.Debt {
+	h, err := n.Hold()
+	if err != nil {
+		return store.Debt{}
+	}
+	defer h.Release()
+	d := h.DB.Debt()
+	d.RemovalUrgency = h.urgency()
+	if h.reclaiming.Load() { // its merges wait for Pebble's own, so all of them speed up
+		d.MergeUrgency = d.RemovalUrgency
+	}
+	return d
+}
+
+// MayPin returns how many bytes of garbage a background reader may pin before it must open a new view.
+func (n *Node) MayPin() int64 {
+	if n.SpareDiskBytes() < 0 {
+		return 0
+	}
+	return int64(calmShare * float64(n.current.Load().space.Load().allowance()))
+}

@@ -1,0 +1,56 @@
+package node
+
+import (
+	"math"
+	"testing"
+	"time"
+
+	"holdfast/internal/state/mvcc"
+)
+
+// The urgency follows the part of its allowance that garbage takes, and nothing else.
+func TestUrgency(t *testing.T) {
+	for _, c := range []struct {
+		name           string
+		files, garbage int64
+		short          bool
+		want           float64
+	}{
+		{"little garbage", 850, 50, false, 0},
+		{"a fifth of the allowance", 1000, 200, false, 0.5},
+		{"half of the allowance", 1300, 500, false, 1},
+		{"garbage that compresses well", 500, 900, false, 0},
+		{"space that no work would free", 2000, 0, false, 0},
+		{"a disk that is short of space", 850, 50, true, 1},
+	} {
+		space := mvcc.Space{Retained: 800, Files: c.files, Garbage: c.garbage}
+		r := spaceReading{Space: space, slack: 200, short: c.short}
+		if r.follow(new(spaceReading)); math.Abs(r.urgency()-c.want) > 0.01 {
+			t.Errorf("%s: the urgency is %v", c.name, r.urgency())
+		}
+	}
+}
+
+// A large compaction does not delay writes at first. Its garbage is urgent long before five minutes have passed.
+func TestUrgencyAfterCompaction(t *testing.T) {
+	last := &spaceReading{Space: mvcc.Space{Retained: 10_000, Files: 10_000}, recent: 10_000}
+	for want, at := range []time.Duration{time.Hour, time.Hour + time.Minute} {
+		r := &spaceReading{Space: mvcc.Space{Retained: 1000, Files: 10_000, Garbage: 9000}, slack: 200, at: at}
+		if r.follow(last); r.urgency() != float64(want) {
+			t.Errorf("at %v the urgency is %v", at, r.urgency())
+		}
+		last = r
+	}
+}
+
+// The reclaimer may work for some seconds at once. Then it keeps to its share, and no pause is long.
+func TestTimeBudget(t *testing.T) {
+	var b timeBudget
+	now := time.Hour
+	for _, c := range []struct{ work, pause time.Duration }{{6, 0}, {1, 13}, {1, 19}, {600, 30}, {1, 19}} {
+		pause := b.spend(now, now+c.work*time.Second)
+		if now += c.work*time.Second + pause; pause != c.pause*time.Second {
+			t.Errorf("%d s of work are followed by a pause of %v", c.work, pause)
+		}
+	}
+}
