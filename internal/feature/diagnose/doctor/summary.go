@@ -135,6 +135,9 @@ func summarize(f *facts) *Summary {
 		{"Following", describeFollowing(s.Following, len(f.overview.GetFences()) > 0)},
 		{"Certificates", f.describeCertificates(s.Members)},
 	}
+	if pinned := describePinned(members); pinned != "" {
+		s.Facts = append(s.Facts, Fact{"Pinned space", pinned})
+	}
 	for i := range s.Facts {
 		s.Facts[i].Text = shell.Text(s.Facts[i].Text)
 	}
