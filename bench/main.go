@@ -101,7 +101,7 @@ type settings struct {
 func parse(args []string) (settings, error) {
 	var s settings
 	flags := flag.NewFlagSet("bench", flag.ContinueOnError)
-	flags.StringVar(&s.rows, "rows", marksGroup, "rows to run, separated by commas: \"marks\" are those of the marks, \"all\" has some more, \"cost\" look for work that is cheaper on etcd, \"members\" are those of three members, \"fault\" those in which one of them half lives, which need root and nft, \"kube\" those of a Kubernetes control plane, which take hours without -short; "+strings.Join(rowNames(), ", "))
+	flags.StringVar(&s.rows, "rows", marksGroup, "rows to run, separated by commas: \"marks\" are those of the marks, \"all\" has some more, \"cost\" look for work that is cheaper on etcd, \"space\" measure disk use under steady load, \"members\" are those of three members, \"fault\" those in which one of them half lives, which need root and nft, \"kube\" those of a Kubernetes control plane, which take hours without -short; "+strings.Join(rowNames(), ", "))
 	flags.BoolVar(&s.short, "short", false, "little work, in about three minutes: ratios are worth something, single figures little")
 	flags.BoolVar(&s.json, "json", false, "print JSON instead of a table")
 	flags.IntVar(&s.repeats, "repeats", 0, "how often each row runs, holdfast and etcd in turn; medians are printed (default 3, 1 with -short; \"large\" runs once)")
@@ -113,7 +113,8 @@ func parse(args []string) (settings, error) {
 	alone := flags.Bool("alone", false, "leave out etcd")
 	lasting := flags.Duration("lasting", 0, "how long the rows of a Kubernetes control plane write, instead of 15 minutes or one with -short; they compact after each quarter of it; also how long a fault lasts, at least 6s")
 	keys := flags.Int("keys", 0, "keys of the rows that fill a large store, instead of what the row's name and -short say")
-	megabytes := flags.Int("megabytes", 0, "values of the rows cost-*, instead of 200, or 50 with -short; try 2000")
+	megabytes := flags.Int("megabytes", 0, "values of the rows cost-*, instead of 200, or 50 with -short; try 2000. "+
+		"The rows space-* write twenty times as much")
 	flags.IntVar(&s.shape.members, "members", 0, "members of the rows kube-*, 1 or 3, instead of the row's own number")
 	flags.BoolVar(&s.shape.encrypted, "encrypted-values", false, "in the rows kube-*, write values that do not compress, like those that an apiserver has encrypted")
 	flags.StringVar(&s.shape.release, "kubernetes", "", "in the rows kube-*, send the requests of this release, 1.37 or 1.38, instead of the row's own")
@@ -217,7 +218,7 @@ var rowsOfFlags = map[string][]string{
 	"keys":             {"archive-restore", "compaction", "count", "encrypted-read", "follow", "growth", "large", "members-catch-up", "memory", "pages", "restart"},
 	"kubernetes":       {"kube-[0-9]*"},
 	"lasting":          {"kube-[0-9]*", "fault-*"},
-	"megabytes":        {"cost-*"},
+	"megabytes":        {"cost-*", "space-*"},
 	"members":          {"kube-*"},
 	"round-trip":       {"members-*", "kube-*", "archive-put"},
 	"sync-delay":       {"members-*", "kube-*", "archive-put"},
@@ -247,7 +248,8 @@ const marksGroup = "marks"
 func chooseRows(names string) ([]row, error) {
 	var chosen []row
 	for name := range strings.SplitSeq(names, ",") {
-		if name == "all" || name == marksGroup || name == membersGroup || name == kubeGroup || name == faultGroup || name == costGroup {
+		groups := []string{"all", marksGroup, membersGroup, kubeGroup, faultGroup, costGroup, spaceGroup}
+		if slices.Contains(groups, name) {
 			for _, r := range rows {
 				if name == "all" || name == marksGroup && !r.extra || strings.HasPrefix(r.name, name+"-") {
 					chosen = append(chosen, r)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"syscall"
 	"time"
 )
@@ -119,7 +120,7 @@ var rows = append([]row{
 	{name: "kube-50k", measure: kubernetes(kube50k, shape{members: 1}), extra: true, once: true},
 	{name: "kube-100k", measure: kubernetes(kube100k, shape{members: 1}), extra: true, once: true},
 	{name: "kube-apiserver", measure: realAPIServer, extra: true, once: true},
-}, append(costRows(), faultRows()...)...)
+}, slices.Concat(costRows(), spaceRows(), faultRows())...)
 
 func rowNames() []string {
 	var names []string

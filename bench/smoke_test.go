@@ -68,6 +68,7 @@ func TestSmoke(t *testing.T) {
 	for _, r := range slices.Backward(rows) { // the last rows take longest
 		// Other rows have the requests and the numbers of members of these.
 		repeated := slices.Contains([]string{"kube-5k", "kube-20k", "kube-100k"}, r.name) || strings.HasSuffix(r.name, "kB") || strings.HasSuffix(r.name, "-tenth")
+		repeated = repeated || strings.HasPrefix(r.name, spaceGroup+"-") && r.name != "space-names"
 		if repeated || r.name == oneCore || strings.HasPrefix(r.name, faultGroup+"-") {
 			continue
 		}
