@@ -191,3 +191,54 @@ func TestHistoryAndUndeleteIntegration(t *testing.T) {
 		t.Errorf("after taking it back there are %v, %v", now, err)
 	}
 }
+
+// After two restores, members answer from the first timeline. They leave out what the restores have discarded, and
+// name --from for that.
+func TestHistoryAfterRestoresIntegration(t *testing.T) {
+	t.Parallel()
+	place := t.TempDir()
+	server := servertest.Start(t, "--archive", place)
+	run := func(line string) servertest.Result {
+		return servertest.Run(t, "", append(strings.Fields(line), "--endpoints", server.Endpoint())...)
+	}
+	expect := func(line string, code int, text string) {
+		t.Helper()
+		if r := run(line); r.Code != code || !strings.Contains(r.Stdout+r.Stderr, text) {
+			t.Fatalf("%s does not say %q: %+v", line, text, r)
+		}
+	}
+	archived := func() (revision int64) {
+		revision = servertest.Revision(t, client(t, server.Endpoint()))
+		servertest.WaitFor(t, "the archive", func() bool {
+			return run(fmt.Sprint("get k --from=", place, " --at=", revision)).Code == 0 && run("archive").Code == 0
+		})
+		return revision
+	}
+	for _, key := range []string{"first", "second"} {
+		kept := archived() + 3
+		for _, line := range []string{"put stays " + key, "put " + key + " old", "del " + key, "put stays discarded"} {
+			expect(line, 0, "")
+		}
+		archived()
+		server.Stop()
+		dir := filepath.Join(t.TempDir(), "data")
+		r := servertest.Run(t, "", "restore", place, fmt.Sprint("--to-revision=", kept), "--data-dir", dir)
+		if r.Code != 0 {
+			t.Fatal(r)
+		}
+		server = servertest.StartIn(t, dir, "--archive", place)
+	}
+	archived()
+	for _, flags := range []string{"", "--since=1h", "--since=2", "--from=" + place} {
+		r := run("history stays --value " + flags)
+		lines := strings.Split(r.Stdout, "\n")
+		if len(lines) != 5 || lines[1]+lines[3] != "secondfirst" || r.Stderr != "" {
+			t.Errorf("history %s: %+v", flags, r)
+		}
+	}
+	expect("get stays --at=2", 0, "first")
+	expect("get stays --at=5", 1, "--from")
+	expect("undelete first --yes", 0, "written")
+	expect("undelete second --yes --from="+place, 0, "written")
+	expect("get first stays", 0, "first\nold\nsecond\nold")
+}

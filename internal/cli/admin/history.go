@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -16,6 +15,7 @@ import (
 	"holdfast/internal/feature/recovery/objstore"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/state/mvcc"
 )
 
 // OpenArchive returns the earlier versions of keys in the archive at place, which may also name one timeline. Each request goes
@@ -36,6 +36,7 @@ func (t *tool) openHistory(ctx context.Context, place string, keys connect.Keys,
 		return nil, fmt.Errorf("there is no archive in %s", place)
 	}
 	p := &archiveHistory{location: place, keys: keys, timelines: timelines, ownFolder: cluster.Line, warnings: cluster.Warnings}
+	p.followed = map[string]history.Link{}
 	if cluster.Cluster == 0 || slices.ContainsFunc(timelines, func(s archive.Summary) bool { return cluster.Line != "" && s.Timeline.Folder == cluster.Line }) {
 		return p, nil
 	}
@@ -62,11 +63,20 @@ type archiveHistory struct {
 	timelines []archive.Summary
 	ownFolder string
 	warnings  io.Writer
-	answered  *archive.Summary // the timeline that has answered last; others may have its revisions too
+	answered  *archive.Summary        // the timeline that has answered last; others may have its revisions too
+	followed  map[string]history.Link // by the folder of the later timeline
 }
 
-func (p *archiveHistory) Folder() string {
-	return objstore.Join(p.location, p.answered.Timeline.Folder)
+// Folder returns the location of the timeline that has a revision of the history that was read last.
+func (p *archiveHistory) Folder(revision int64) string {
+	folder := p.answered.Timeline.Folder
+	for {
+		link := p.followed[folder]
+		if link.Parent == nil || revision >= int64(link.Origin.Revision) {
+			return objstore.Join(p.location, folder)
+		}
+		folder = link.Parent.Folder
+	}
 }
 
 // choose returns the timeline (folder of the archive) that has a revision, or
@@ -83,9 +93,21 @@ func (p *archiveHistory) choose(revision int64) (archive.Summary, error) {
 	return s, checkReadable(p.location, &s, p.keys)
 }
 
-func (p *archiveHistory) reader(s archive.Summary) *history.Reader {
+// reader returns the reader of a timeline and of those before it. An earlier timeline that cannot be opened is an error
+// if r asks for changes since then. Otherwise the history ends there, and says why.
+func (p *archiveHistory) reader(s archive.Summary, r *holdfastpb.VersionsRequest) *history.Reader {
 	p.answered = &s
-	return &history.Reader{Archive: history.NewArchive(timelineSource{s.Timeline})}
+	links := func(ctx context.Context, timeline *archive.Timeline) (history.Link, error) {
+		link, err := p.link(ctx, timeline)
+		byRevision := r.Since > 0 && r.Since <= int64(link.Origin.Revision)
+		byTime := r.SinceTime > 0 && r.SinceTime < link.Origin.Began.UnixNano()
+		if err != nil && !byRevision && !byTime {
+			link.Advice, err = "the earlier timeline cannot be read: "+err.Error(), nil
+		}
+		p.followed[timeline.Folder] = link
+		return link, err
+	}
+	return &history.Reader{Archive: history.NewArchive(timelineSource{s.Timeline}, links)}
 }
 
 // Keys reads keys as of a revision or a time from the archive. For a time it
@@ -110,7 +132,7 @@ func (p *archiveHistory) Keys(ctx context.Context, r *holdfastpb.KeysRequest, vi
 	if err != nil {
 		return err
 	}
-	return p.reader(s).Keys(ctx, r, func(part *holdfastpb.KeysResponse) error {
+	return p.reader(s, &holdfastpb.VersionsRequest{}).Keys(ctx, r, func(part *holdfastpb.KeysResponse) error {
 		if part.Revision > 0 {
 			part.Time = stateTime
 		}
@@ -118,80 +140,47 @@ func (p *archiveHistory) Keys(ctx context.Context, r *holdfastpb.KeysRequest, vi
 	})
 }
 
-// Versions lists changes, newest first. A restore begins a new timeline (folder) in the archive, so if r
-// reaches back further, the list goes on in the timeline that was restored from, until r.Limit is reached.
-// Changes that the restore discarded are left out.
+// Versions lists the changes of the latest timeline and of those before it, newest first.
 func (p *archiveHistory) Versions(ctx context.Context, r *holdfastpb.VersionsRequest, visit func(*holdfastpb.VersionsResponse) error) error {
 	s, err := p.choose(0)
 	if err != nil {
 		return err
 	}
-	r, missing := proto.CloneOf(r), "" // why the timelines so far lack changes
-	for {
-		earlier, shared, err := p.parentTimeline(ctx, s, r)
-		if err != nil {
-			return err
-		}
-		own, more := proto.CloneOf(r), false
-		if shared > 0 { // the revisions up to shared are listed from the earlier timeline
-			own.Since, own.SinceTime = max(r.Since, int64(shared)+1), 0
-		}
-		err = p.reader(s).Versions(ctx, own, func(part *holdfastpb.VersionsResponse) error {
-			missing = p.explainMissing(missing, part, s, earlier, shared)
-			r.Limit -= int64(len(part.Versions))
-			part.More, part.Missing = part.More || shared > 0 && r.Limit == 0, missing
-			more = part.More
-			return visit(part)
-		})
-		if err != nil || more || shared == 0 {
-			return err
-		}
-		// Go on in the earlier timeline, below the changes that the restore has discarded.
-		if r.Revision == 0 || r.Revision > int64(shared) {
-			r.Revision, r.After = int64(shared)+1, nil
-		}
-		if err := checkReadable(p.location, earlier, p.keys); err != nil {
-			return err
-		}
-		s = *earlier
-	}
+	return p.reader(s, r).Versions(ctx, r, visit)
 }
 
-// explainMissing returns why a listing lacks changes, or "", given the reason so far (before) and one more
-// response from the timeline s. s was restored from the timeline earlier at the revision shared, which is 0
-// if unknown. The revisions that a restore skips by its bump are not missing.
-func (p *archiveHistory) explainMissing(before string, part *holdfastpb.VersionsResponse, s archive.Summary, earlier *archive.Summary, shared ident.Revision) string {
-	beginsAtRestore := shared > 0 && part.First == int64(s.Revision)+1 && (s.Revision-shared)%archive.DefaultRevisionBump == 0
-	switch {
-	case part.Missing == "", beginsAtRestore: // then the earlier timeline has the rest
-		return before
-	case shared == 0 && earlier != nil:
-		return "the archive does not show to which revision the cluster was restored; --from=" + objstore.Join(p.location, earlier.Timeline.Folder) + " has the history before"
-	}
-	return cmp.Or(before, part.Missing)
-}
-
-// parentTimeline returns the timeline (archive folder) that precedes s, or nil if there is none or r does not
-// reach back before s. That is the one in s.Parent, or else the last related one that begins at a lower
-// revision. shared is the last revision that both have in common, or 0 if unknown.
-func (p *archiveHistory) parentTimeline(ctx context.Context, s archive.Summary, r *holdfastpb.VersionsRequest) (earlier *archive.Summary, shared ident.Revision, err error) {
-	if r.Limit == 0 || (r.Since == 0 || r.Since > int64(s.Revision)) && (r.SinceTime == 0 || r.SinceTime >= s.Began.UnixNano()) {
-		return nil, 0, nil
-	}
-	i := slices.IndexFunc(p.timelines, func(other archive.Summary) bool { return other.Timeline.Folder == s.Timeline.Folder })
-	for _, other := range archive.Related(p.timelines[:i+1], i) {
-		if other.Timeline.Folder != s.Timeline.Folder && (other.Timeline.Folder == s.Parent || s.Parent == "" && other.Revision < s.Revision) {
+// link returns what precedes a timeline: its recorded parent, or else the last related timeline that begins at a lower
+// revision. Unlike a member it may infer that, because its user can read the whole archive anyway.
+func (p *archiveHistory) link(ctx context.Context, timeline *archive.Timeline) (link history.Link, err error) {
+	i := slices.IndexFunc(p.timelines, func(s archive.Summary) bool { return s.Timeline.Folder == timeline.Folder })
+	s := p.timelines[i]
+	link.Origin = s.Origin
+	var earlier *archive.Summary
+	related := archive.Related(p.timelines[:i+1], i)
+	for _, other := range related[:len(related)-1] { // the last one is s
+		if other.Timeline.Folder == s.Parent || s.Parent == "" && other.Revision < s.Revision {
 			earlier = &other
 		}
 	}
-	switch {
-	case earlier == nil:
-		return nil, 0, nil
-	case earlier.Cluster == s.Cluster:
-		return earlier, min(s.Revision, earlier.Last), nil
+	if earlier == nil || s.Revision == mvcc.FirstRevision {
+		return link, nil
 	}
-	shared, err = s.Timeline.RestoredRevision(ctx)
-	return earlier, shared, err
+	shared := min(s.Revision, earlier.Last)
+	if earlier.Cluster != s.Cluster {
+		if shared, err = timeline.RestoredRevision(ctx); err != nil {
+			return link, err
+		}
+	}
+	if shared == 0 {
+		link.Advice = "the archive does not show to which revision the cluster was restored; --from=" +
+			objstore.Join(p.location, earlier.Timeline.Folder) + " has the history before"
+		return link, nil
+	}
+	if err := checkReadable(p.location, earlier, p.keys); err != nil {
+		return link, err
+	}
+	link.Parent, link.Shared = &earlier.Timeline, shared
+	return link, nil
 }
 
 // timelineSource is a history.Source with one timeline of an archive, without a running member.

@@ -53,6 +53,7 @@ func TestArchiveLedger(t *testing.T) {
 			virtualtime.Test(t, s.run)
 			s.t = t
 			s.checkTimes()
+			s.checkMembersHistory()
 			s.checkHistory()
 			s.checkRetire()
 		})

@@ -225,7 +225,7 @@ func TestRevisionOfTwoTimelines(t *testing.T) {
 		t.Errorf("revision 2: %v", err)
 	}
 	check(t, past.Keys(t.Context(), &holdfastpb.KeysRequest{Key: []byte("k"), Time: all[0].End.UnixNano()}, ignore))
-	if past.Folder() != "place/"+all[0].Timeline.Folder {
-		t.Errorf("the folder is %s", past.Folder())
+	if past.Folder(2) != "place/"+all[0].Timeline.Folder {
+		t.Errorf("the folder is %s", past.Folder(2))
 	}
 }

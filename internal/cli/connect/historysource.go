@@ -13,8 +13,9 @@ import (
 type HistoryReader interface {
 	Versions(ctx context.Context, r *holdfastpb.VersionsRequest, visit func(*holdfastpb.VersionsResponse) error) error
 	Keys(ctx context.Context, r *holdfastpb.KeysRequest, visit func(*holdfastpb.KeysResponse) error) error
-	// Folder returns the location of the archive's timeline that has answered last, or "" for a cluster.
-	Folder() string
+	// Folder returns the location of the archive's timeline that has a revision of the history that was read
+	// last, or "" for a cluster.
+	Folder(revision int64) string
 }
 
 // OpenArchive opens the archive in a directory or object store. This package does not read archives itself.

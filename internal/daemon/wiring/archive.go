@@ -17,7 +17,7 @@ func (m *Member) History() *history.Archive {
 	if m.archiver == nil {
 		return nil
 	}
-	return history.NewArchive(m.archiver)
+	return history.NewArchive(m.archiver, history.OwnOrigin)
 }
 
 // ArchiveEncryption reads which keys open the timelines of the archive. The answer is empty without --archive.

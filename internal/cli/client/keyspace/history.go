@@ -113,12 +113,16 @@ compaction. If changes are missing, the command says so.`,
 	return cmd
 }
 
-// eachVersion requests up to limit versions, page by page. It returns the last response.
+// eachVersion requests up to limit versions, page by page. It returns the last response, with the newest gap that
+// any page has named.
 func eachVersion(ctx context.Context, past connect.HistoryReader, r *holdfastpb.VersionsRequest, limit int64, visit func([]keyVersion) error) (last *holdfastpb.VersionsResponse, err error) {
 	for {
 		r.Limit = min(limit, versionsPage)
 		found := int64(0)
 		err := past.Versions(ctx, r, func(part *holdfastpb.VersionsResponse) error {
+			if last.GetMissing() != "" && part.First < last.First {
+				part.First, part.Missing = last.First, last.Missing
+			}
 			last = part
 			versions := make([]keyVersion, 0, len(part.Versions))
 			for _, v := range part.Versions {

@@ -34,7 +34,7 @@ func (p clusterHistory) Keys(ctx context.Context, r *holdfastpb.KeysRequest, vis
 	return connect.ReceiveAll(stream, err, visit)
 }
 
-func (clusterHistory) Folder() string { return "" }
+func (clusterHistory) Folder(int64) string { return "" }
 
 // withHistory calls do with a reader of the keys' history: the archive at
 // --from, or the cluster if that flag is empty.

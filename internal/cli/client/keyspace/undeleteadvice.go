@@ -89,7 +89,7 @@ func (u *undeletion) commandAt(revision int64, without ...string) string {
 		switch list, isList := f.Value.(pflag.SliceValue); {
 		case !f.Changed || f.Name == "at" || slices.Contains(without, f.Name):
 		case f.Name == "from":
-			words = append(words, "--from="+u.history.Folder())
+			words = append(words, "--from="+u.history.Folder(revision))
 		case isList:
 			for _, value := range list.GetSlice() {
 				words = append(words, "--"+f.Name+"="+value)

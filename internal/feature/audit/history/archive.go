@@ -2,6 +2,7 @@ package history
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,9 +18,11 @@ import (
 	"holdfast/internal/storage/store"
 )
 
-// Archive reads the history that the store has compacted from the cluster's timeline in the archive. Any goroutine may use it.
+// Archive reads the history that the store has compacted from the cluster's timeline in the archive, and from the
+// timelines before it. Any goroutine may use it.
 type Archive struct {
 	source Source
+	links  LinkFunc
 	slots  chan struct{}
 }
 
@@ -35,8 +38,8 @@ type Source interface {
 const maxArchiveReads = 2
 
 // NewArchive returns an Archive.
-func NewArchive(s Source) *Archive {
-	return &Archive{source: s, slots: make(chan struct{}, maxArchiveReads)}
+func NewArchive(s Source, links LinkFunc) *Archive {
+	return &Archive{source: s, links: links, slots: make(chan struct{}, maxArchiveReads)}
 }
 
 // Describe returns what is known of the archive, and with contents what is in it.
@@ -97,7 +100,7 @@ func (a *Archive) acquire(ctx context.Context) (timeline *archive.Timeline, rele
 // findInArchive adds older versions from the archive, newest first. If the archive cannot be read, the result says so and has what the
 // store still holds of those revisions.
 func (p *Reader) findInArchive(ctx context.Context, answer *result, q query) error {
-	err := p.searchArchive(ctx, answer, &q)
+	err := p.searchArchive(ctx, answer, q)
 	if err == nil || ctx.Err() != nil {
 		return ctx.Err()
 	}
@@ -111,14 +114,48 @@ func (p *Reader) findInArchive(ctx context.Context, answer *result, q query) err
 	return p.findInStore(ctx, answer, q)
 }
 
-// searchArchive adds the archived versions that q asks for to the answer. It fails if the archive has lost files, or
-// has files of two histories, among the revisions that the answer covers.
-func (p *Reader) searchArchive(ctx context.Context, answer *result, q *query) error {
+// searchArchive adds the archived versions that q asks for to the answer, timeline by timeline.
+func (p *Reader) searchArchive(ctx context.Context, answer *result, q query) error {
 	timeline, release, err := p.Archive.acquire(ctx)
 	if err != nil {
 		return err
 	}
 	defer release()
+	answer.missing = ""
+	reader, past := p, lineage{timeline: timeline, links: p.Archive.links}
+	for {
+		link, err := past.link(ctx)
+		if err != nil {
+			return err
+		}
+		own := q
+		if link.Parent != nil { // the first base backup repeats versions that the parent has
+			own.since = max(q.since, link.Shared+1)
+		}
+		if err := reader.searchTimeline(ctx, answer, &own, past.timeline); err != nil {
+			return err
+		}
+		if link.Parent == nil {
+			if answer.missing != "" && link.Advice != "" {
+				answer.missing += "; " + link.Advice
+			}
+			return nil
+		}
+		if link.adjoins(answer.first) {
+			answer.first, answer.missing = link.Shared+1, ""
+		}
+		if answer.more = answer.more || own.limit == 0; answer.more || q.since > link.Shared {
+			return nil
+		}
+		past.follow(link)
+		q.limit, q.until = own.limit, min(q.until, link.Shared)
+		reader = &Reader{Archive: p.Archive} // the store cannot fill a gap at the end of an earlier timeline
+	}
+}
+
+// searchTimeline adds the versions in one timeline that q asks for to the answer. It fails if the timeline has lost
+// files, or has files of two histories, among the revisions that the answer covers.
+func (p *Reader) searchTimeline(ctx context.Context, answer *result, q *query, timeline *archive.Timeline) error {
 	progress, expected, err := timeline.ExpectedRanges(ctx)
 	if archive.IgnoreUnusable(err) != nil {
 		return err
@@ -153,7 +190,6 @@ func (p *Reader) searchFiles(ctx context.Context, answer *result, q *query, time
 	if len(sources) == 0 {
 		return archive.ErrEmpty
 	}
-	answer.missing = ""
 	if end := sources[len(sources)-1].Until; p.View != nil && end < q.until { // the store may have what the archive lacks
 		answer.missing = fmt.Sprintf("changes from revision %d to %d were compacted, and are not in the archive", end+1, q.until)
 		newest, before := *q, len(answer.versions)
@@ -165,8 +201,13 @@ func (p *Reader) searchFiles(ctx context.Context, answer *result, q *query, time
 	}
 	slices.Reverse(sources)
 	sources = slices.DeleteFunc(sources, func(source archive.FileRevisions) bool {
-		return source.After >= q.until || source.Until < q.since || q.after.revision != 0 && source.After >= q.after.revision
+		return source.After >= q.until || source.Until < q.since
 	})
+	// Earlier pages have read the files before the place at which this one continues. They are no gap.
+	for len(sources) > 0 && q.after.revision != 0 && sources[0].After >= q.after.revision {
+		answer.extendComplete(sources[0], 0)
+		sources = sources[1:]
+	}
 	for batch := range slices.Chunk(sources, archive.ParallelReads) {
 		if q.limit <= 0 {
 			break
@@ -183,7 +224,7 @@ func (p *Reader) searchFiles(ctx context.Context, answer *result, q *query, time
 			versions := found.sorted()[:min(len(found.found), q.limit)]
 			answer.versions = append(answer.versions, versions...)
 			if q.limit -= len(versions); found.more || q.limit == 0 {
-				answer.more, answer.missing = true, ""
+				answer.more = true
 				return nil
 			}
 		}
@@ -261,6 +302,18 @@ func (p *Reader) keysInArchive(ctx context.Context, keys command.Interval, revis
 		return err
 	}
 	defer release()
+	past := lineage{timeline: timeline, links: p.Archive.links}
+	return past.search(ctx, func(o archive.Origin) bool { return revision < o.Revision }, func() error {
+		if err := past.checkShared(revision); err != nil {
+			return err
+		}
+		return keysInTimeline(ctx, past.timeline, keys, revision, visit)
+	})
+}
+
+// keysInTimeline is keysInArchive for one timeline. If that lacks the revision, it fails before it calls visit.
+func keysInTimeline(ctx context.Context, timeline *archive.Timeline, keys command.Interval, revision ident.Revision,
+	visit func(mvcc.Row) error) error {
 	files, err := timeline.Files(ctx)
 	if err != nil {
 		return err
@@ -301,10 +354,19 @@ func (p *Reader) archivedRevisionAt(ctx context.Context, by time.Time) (ident.Re
 		return 0, time.Time{}, err
 	}
 	defer release()
-	plan, err := timeline.Find(ctx, archive.RecoveryTarget{Time: by, KeysOnly: true})
-	if plan.Warning != nil && (p.View == nil || p.View.Revision() != plan.Target.Revision) {
-		err = fmt.Errorf("%w: %w", archive.ErrOutOfRange, plan.Warning)
-	}
+	var plan archive.Plan
+	past := lineage{timeline: timeline, links: p.Archive.links}
+	err = past.search(ctx, func(o archive.Origin) bool { return by.Before(o.Began) }, func() (err error) {
+		plan, err = past.timeline.Find(ctx, archive.RecoveryTarget{Time: by, KeysOnly: true})
+		own, reached := past.timeline == timeline, plan.Target.Revision
+		if unchanged := own && p.View != nil && p.View.Revision() == reached; plan.Warning != nil && !unchanged {
+			err = fmt.Errorf("%w: %w", archive.ErrOutOfRange, plan.Warning)
+		}
+		if beyond, ok := errors.AsType[*archive.BeyondError](err); ok && !own {
+			reached, err = beyond.Known.Position.Revision, fmt.Errorf("%w; %s", err, adviseFrom(past.timeline))
+		}
+		return cmp.Or(past.checkShared(reached), err)
+	})
 	return plan.Target.Revision, plan.Time, err
 }
 

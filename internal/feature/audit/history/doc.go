@@ -6,6 +6,8 @@
 //	    any place in this order.
 //	Y2  What is missing is named: an answer says from which revision on it is complete.
 //	Y3  The memory of an answer is bounded, whatever the size of the store.
+//	Y4  An answer has only the past of its cluster. It continues in an earlier timeline of the archive only up to
+//	    the revision that the two share.
 //
 // Use: a Reader, and its methods Versions and Keys with the requests of the service History. Who may ask is
 // decided before.

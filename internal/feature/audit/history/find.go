@@ -47,7 +47,7 @@ func (p *Reader) find(ctx context.Context, q query) (result, error) {
 	}
 	q.limit -= len(answer.versions)
 	if q.limit == 0 { // whether older ones follow is not known, so the caller may ask
-		answer.more = true
+		answer.more, answer.missing = true, ""
 		return answer, nil
 	}
 	return answer, p.findInArchive(ctx, &answer, q)

@@ -62,6 +62,8 @@ func (p *Reader) Versions(ctx context.Context, r *holdfastpb.VersionsRequest, se
 		before, _, err := p.revisionAt(ctx, time.Unix(0, r.SinceTime-1))
 		if after, ok := errors.AsType[*archive.BeyondError](err); ok {
 			before, err = after.Known.Position.Revision, nil
+		} else if discarded, ok := errors.AsType[*discardedError](err); ok {
+			before, err = discarded.shared, nil
 		}
 		if err != nil && (archive.IsUnusable(err) || !errors.Is(err, ErrUnknown)) {
 			return err

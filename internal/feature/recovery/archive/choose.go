@@ -85,7 +85,7 @@ func (tl *Timeline) summary(ctx context.Context) (Summary, error) {
 
 // findOrigin sets when and how tl began. If the record of that is unusable, it guesses from the files.
 func (s *Summary) findOrigin(ctx context.Context, tl *Timeline, files []File) (err error) {
-	s.Origin, err = tl.readOrigin(ctx)
+	s.Origin, err = tl.ReadOrigin(ctx)
 	if s.guessed = IsUnusable(err); s.guessed {
 		s.Origin, err = tl.guessOrigin(ctx, files)
 	}

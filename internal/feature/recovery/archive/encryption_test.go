@@ -173,7 +173,7 @@ func TestGoldenEncrypted(t *testing.T) {
 		tl := firstLine(t, objstore.Directory(vfs.Default, place), crypttest.Keyring(t, filepath.Join(dir, key)))
 		content, err := readAll(tl.Objects(), tl.Path(&f))
 		check(t, err)
-		origin, err := tl.readOrigin(ctx)
+		origin, err := tl.ReadOrigin(ctx)
 		if got, describeErr := describe(content); err != nil || describeErr != nil || got != string(want) || origin.Cluster != 7 {
 			t.Errorf("with %s: %+v, %v, %v\n%s", key, origin, err, describeErr, got)
 		}

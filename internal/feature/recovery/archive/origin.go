@@ -47,7 +47,8 @@ func (tl *Timeline) WriteOrigin(ctx context.Context, o Origin) error {
 	return tl.Objects().Put(ctx, tl.join(originName), encodeRecord(originMagic, b))
 }
 
-func (tl *Timeline) readOrigin(ctx context.Context) (Origin, error) {
+// ReadOrigin returns what WriteOrigin has recorded. If the record is missing or damaged, IsUnusable holds.
+func (tl *Timeline) ReadOrigin(ctx context.Context) (Origin, error) {
 	in, err := tl.readRecord(ctx, tl.join(originName), originMagic, maxOriginLen)
 	o := Origin{ident.ClusterID(in.Uint64()), time.Unix(0, int64(in.Uint64())).UTC(), ident.Revision(in.Uint64()), string(in.Rest())}
 	if in.Failed {

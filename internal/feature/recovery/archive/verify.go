@@ -152,7 +152,7 @@ func (v *verifier) usable() []File { return Without(v.files, slices.Concat(v.gon
 // checkRecords checks the timeline's small objects: the origin and, if whole files are read, the restored revision and the
 // progress records. The last of those is left to checkFiles. The earlier ones matter because they take its place if it is lost.
 func (v *verifier) checkRecords(ctx context.Context) error {
-	_, err := v.timeline.readOrigin(ctx)
+	_, err := v.timeline.ReadOrigin(ctx)
 	if err = v.note(err); err != nil || v.onRead == nil {
 		return err
 	}

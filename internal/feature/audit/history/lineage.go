@@ -1,0 +1,141 @@
+package history
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"holdfast/internal/feature/recovery/archive"
+	"holdfast/internal/lib/ident"
+	"holdfast/internal/state/mvcc"
+)
+
+// This file leads from a timeline to those before it (Y4). A restore begins a new timeline, and discards the changes
+// that the earlier one has after the restored revision.
+
+// Link says what precedes a timeline. The zero Link says that nothing is known to.
+type Link struct {
+	Origin archive.Origin    // of the timeline itself
+	Parent *archive.Timeline // nil if the history does not continue
+	Shared ident.Revision    // the last revision of Parent that the cluster has had
+	Advice string            // without a Parent: where the user may find the earlier history
+}
+
+// LinkFunc returns the Link of a timeline. It decides which earlier timelines a reader may see.
+type LinkFunc func(context.Context, *archive.Timeline) (Link, error)
+
+// OwnOrigin is the LinkFunc of a member. It follows only a recorded restore, and never guesses: the member's users
+// have no access to the archive, which may hold the data of other clusters.
+func OwnOrigin(ctx context.Context, timeline *archive.Timeline) (Link, error) {
+	origin, err := timeline.ReadOrigin(ctx)
+	if archive.IgnoreUnusable(err) != nil || origin.Revision == mvcc.FirstRevision {
+		return Link{}, err
+	}
+	all, err := archive.Timelines(ctx, timeline.ObjectStore, timeline.Keys)
+	if err != nil || len(all) < 2 && origin.Parent == "" {
+		return Link{}, err
+	}
+	link := Link{Origin: origin, Advice: "another timeline may have the earlier history; --from reads it"}
+	i := slices.IndexFunc(all, func(other archive.Timeline) bool { return other.Folder == origin.Parent })
+	if i < 0 {
+		return link, nil
+	}
+	parent := &all[i]
+	link.Advice = adviseFrom(parent)
+	shared, err := timeline.RestoredRevision(ctx)
+	if err != nil || shared == 0 {
+		return link, archive.IgnoreUnusable(err)
+	}
+	if timeline.Encrypted() && !parent.Encrypted() {
+		return link, nil // anybody who can write to the archive could have made a plain timeline
+	}
+	if err = parent.Unlock(ctx); archive.IsLocked(err) {
+		return link, nil
+	}
+	return Link{Origin: origin, Parent: parent, Shared: shared}, err
+}
+
+// adviseFrom says how to read a timeline directly. It leaves out the archive's location, which only root may learn.
+func adviseFrom(timeline *archive.Timeline) string {
+	return "--from=ARCHIVE/" + timeline.Folder + " reads the earlier timeline"
+}
+
+// explain adds the link's advice to an error that says that a timeline lacks a state.
+func (l *Link) explain(err error) error {
+	if l.Advice == "" {
+		return err
+	}
+	return fmt.Errorf("%w; %s", err, l.Advice)
+}
+
+// adjoins reports whether no change lies between the shared revision and first, the revision from which on an answer is
+// complete. The revisions that a restore has skipped are no changes. Their number is not recorded, so an unusual one
+// counts as a gap.
+func (l *Link) adjoins(first ident.Revision) bool {
+	return first <= l.Origin.Revision+1 && (first-1-l.Shared)%archive.DefaultRevisionBump == 0
+}
+
+// lineage is the way of one request back through the timelines.
+type lineage struct {
+	timeline *archive.Timeline // the one that is being read
+	links    LinkFunc
+	shared   ident.Revision // the last revision of timeline that counts; 0 in the cluster's own one
+	passed   []string       // the folders that were left
+}
+
+// link returns the Link of the current timeline.
+func (l *lineage) link(ctx context.Context) (Link, error) {
+	if slices.Contains(l.passed, l.timeline.Folder) {
+		return Link{}, errors.New("a timeline of the archive descends from itself; were folders renamed?")
+	}
+	return l.links(ctx, l.timeline)
+}
+
+// follow moves on to the parent of a link.
+func (l *lineage) follow(link Link) {
+	l.passed = append(l.passed, l.timeline.Folder)
+	l.timeline, l.shared = link.Parent, link.Shared
+}
+
+// checkShared returns a discardedError if the cluster never had a revision of the current timeline.
+func (l *lineage) checkShared(revision ident.Revision) error {
+	if l.shared == 0 || revision <= l.shared {
+		return nil
+	}
+	return &discardedError{l.timeline, l.shared}
+}
+
+// discardedError means that a state lies after the revision to which the cluster was restored, and before the restore.
+type discardedError struct {
+	timeline *archive.Timeline
+	shared   ident.Revision
+}
+
+func (e *discardedError) Error() string {
+	return fmt.Sprintf("the cluster was restored to revision %d, which is earlier; %s",
+		e.shared, adviseFrom(e.timeline))
+}
+
+func (*discardedError) Unwrap() error { return archive.ErrOutOfRange }
+
+// search calls try for the current timeline. While that lacks a state which lies before its beginning, as earlier
+// reports, it goes on with the parent.
+func (l *lineage) search(ctx context.Context, earlier func(archive.Origin) bool, try func() error) error {
+	for {
+		lacks := try()
+		if !notInArchive(lacks) {
+			return lacks
+		}
+		link, err := l.link(ctx)
+		switch {
+		case err != nil:
+			return err
+		case link.Origin.Revision > 0 && !earlier(link.Origin):
+			return lacks
+		case link.Parent == nil:
+			return link.explain(lacks)
+		}
+		l.follow(link)
+	}
+}
