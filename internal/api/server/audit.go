@@ -24,6 +24,8 @@ import (
 // each member writes its audit file. All methods may be called from any goroutine.
 type Audit interface {
 	access.Audit
+	// Operation records a permitted call of an administrator that changes no data. It must not block.
+	Operation(n changelog.Notice)
 	// CheckWritable returns why the member accepts no changes of clients, or nil.
 	CheckWritable() error
 	// Lines sends the lines of the member's audit file, and with follow those that are added until ctx ends.
@@ -35,9 +37,10 @@ type Audit interface {
 // noAudit is the Audit of a server without one.
 type noAudit struct{}
 
-func (noAudit) ChangelogEnabled() bool  { return false }
-func (noAudit) Notice(changelog.Notice) {}
-func (noAudit) CheckWritable() error    { return nil }
+func (noAudit) ChangelogEnabled() bool     { return false }
+func (noAudit) Notice(changelog.Notice)    {}
+func (noAudit) Operation(changelog.Notice) {}
+func (noAudit) CheckWritable() error       { return nil }
 func (noAudit) Lines(context.Context, auditlog.Period, bool, func(text []byte) error) error {
 	return errors.New("this server has no audit file")
 }
@@ -88,6 +91,18 @@ func (s *Server) auditRefusal(ctx context.Context, m *method, err error, request
 	}
 	s.o.Audit.Notice(changelog.Notice{Caller: *caller, Method: m.name, Result: status.Convert(err).Message(),
 		Request: cmp.Or(describe(strings.TrimSuffix(m.name, "Stream"), request), describeSubject(decoded))})
+}
+
+// auditOperation writes a permitted call that changes no data to the audit trail. It needs no quorum. A call that hands
+// out data is recorded before its first byte, because a transfer that breaks off has disclosed data too.
+func (s *Server) auditOperation(ctx context.Context, method, request string) {
+	if !s.o.Audit.ChangelogEnabled() {
+		return
+	}
+	who, _ := s.Access.Identify(ctx)
+	if caller := s.Access.CallerOf(ctx, who.ID.Name); caller != nil {
+		s.o.Audit.Operation(changelog.Notice{Caller: *caller, Method: method, Request: request})
+	}
 }
 
 // describeSubject names the keys, user, role or member that a request is about.

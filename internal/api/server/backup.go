@@ -35,6 +35,7 @@ func (c *holdfastClusterServer) Backup(r *holdfastpb.BackupRequest, stream grpc.
 	if err != nil {
 		return rpcerror.ProposalFailed(err)
 	}
+	c.s.auditOperation(ctx, "Backup", "")
 	if !r.Confirms {
 		c.s.lastBackup.Store(&countedBackup{b.Point.Mark, time.Now()})
 	}

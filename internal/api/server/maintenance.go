@@ -141,6 +141,7 @@ func (m *maintenanceServer) MoveLeader(ctx context.Context, r *pb.MoveLeaderRequ
 	case err != nil:
 		return nil, rpcerror.Status(err)
 	}
+	m.s.auditOperation(ctx, "MoveLeader", "member:"+ident.MemberID(r.TargetID).String())
 	return &pb.MoveLeaderResponse{}, nil
 }
 

@@ -17,6 +17,7 @@ func (c *holdfastClusterServer) Purge(ctx context.Context, r *holdfastpb.PurgeRe
 	if c.s.o.Purge == nil {
 		return nil, status.Error(codes.Unimplemented, "this server has no files to purge")
 	}
+	c.s.auditOperation(ctx, "Purge", "")
 	purged, holders, err := c.s.o.Purge(ctx)
 	switch {
 	case errors.Is(err, store.ErrNoRoom):

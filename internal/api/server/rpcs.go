@@ -111,7 +111,7 @@ func (s *Server) registerServices() {
 		"Hash":       {policy: access.Admin},
 		"HashKV":     {policy: access.Admin},
 		"Snapshot":   {policy: access.Admin, learner: true, state: true},
-		"MoveLeader": {policy: access.Admin},
+		"MoveLeader": {policy: access.Admin, audited: true},
 		"Downgrade":  {policy: access.Admin},
 	})
 	s.register(&pb.Auth_ServiceDesc, &authServer{s: s}, rules{

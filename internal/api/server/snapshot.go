@@ -29,6 +29,7 @@ func (m *maintenanceServer) Snapshot(_ *pb.SnapshotRequest, stream grpc.ServerSt
 	if m.s.o.Snapshot == nil {
 		return status.Error(codes.Unimplemented, "this member keeps its files in memory and makes no snapshots")
 	}
+	m.s.auditOperation(stream.Context(), "Snapshot", "")
 	f, err := m.s.o.Snapshot(stream.Context())
 	if err != nil {
 		return m.s.readFailed(err)

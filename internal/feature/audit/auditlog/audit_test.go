@@ -129,6 +129,9 @@ func TestOtherDirectory(t *testing.T) {
 	if files, _ := Files(path); err != nil || len(files) != 2 || c.Lines != 2*(1+4*3) {
 		t.Errorf("%v: %d lines in %v", err, c.Lines, files)
 	}
+	if c.Repeated != 4*3 { // both directories had the same entries
+		t.Errorf("%d lines count as repeated", c.Repeated)
+	}
 }
 
 // A reader that follows gets each line once, over the beginnings of new files too.

@@ -113,7 +113,7 @@ func (f *File) resumeAfter(last []byte, newest string, files []string, own bool,
 	switch otherDataDir := first.Data != f.o.Data; {
 	case otherDataDir && own && hasHeader:
 		return false, fmt.Errorf("%s is written by another member, too; give each member its own file", newest)
-	case otherDataDir && !own: // its log indexes and revisions mean nothing here
+	case otherDataDir && !own: // its log indexes and revisions may be of another log; see inherit.go
 		f.last, f.revision, header.Request = Position{}, 0, ""
 	case known.lines == 0 || known.lines == f.lines && known.chain == f.chain || containLine(files, known):
 		return hasHeader, nil // the known line is there

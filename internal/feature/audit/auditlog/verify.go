@@ -96,6 +96,8 @@ type Checker struct {
 	Lines       int
 	Marked      int // how many of Marks were found
 	Gaps        int // lines of the method AuditGap
+	Repeated    int // lines whose change an earlier line has, too
+	repeats     repeatCounter
 	files       int
 	chain       Chain
 }
@@ -125,6 +127,7 @@ func (c *Checker) add(text []byte) (readable bool, err error) {
 	}
 	c.Last, c.chain = l, chain
 	c.Lines++
+	c.Repeated += c.repeats.add(&l)
 	return true, err
 }
 

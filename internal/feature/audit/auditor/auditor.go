@@ -45,12 +45,13 @@ type Config struct {
 
 // Auditor runs the audit of one member. Any goroutine may call its methods, except Run.
 type Auditor struct {
-	node     *node.Node
-	versions *leadertask.Versions
-	log      *zap.Logger
-	clock    node.Clock
-	notices  noticeQueue
-	writer   *writer // nil without a file
+	node       *node.Node
+	versions   *leadertask.Versions
+	log        *zap.Logger
+	clock      node.Clock
+	notices    noticeQueue
+	operations noticeQueue // a queue of their own, so that a flood of refusals cannot hide one
+	writer     *writer     // nil without a file
 
 	maxChangelogBytes uint64       // see Config
 	checkpoints       []checkpoint // oldest first
@@ -101,10 +102,12 @@ func (a *Auditor) Run(ctx context.Context) {
 		writing.Go(func() { a.writer.run(ctx) })
 	}
 	node.Every(ctx, a.clock, tickInterval, func() {
-		if err := errors.Join(a.updateReader(ctx), a.proposeNotices(ctx), a.pruneChangelog()); err != nil && ctx.Err() == nil {
+		err := errors.Join(a.updateReader(ctx), a.proposeOperations(ctx), a.proposeNotices(ctx), a.pruneChangelog())
+		if err != nil && ctx.Err() == nil {
 			a.log.Warn("an audit task failed; will retry", zap.Error(err))
 		}
 	})
+	a.flushOperations(context.WithoutCancel(ctx))
 }
 
 // updateReader tells the cluster, through Raft, whether this member writes an audit file; the changelog of requests is kept only

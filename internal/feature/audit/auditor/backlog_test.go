@@ -41,11 +41,11 @@ func TestCompactionDuringBacklog(t *testing.T) {
 		}
 		w := a.writer
 		w.perPass = puts / 4
-		nodetest.Check(t, w.writePending())
+		nodetest.Check(t, w.writePending(t.Context()))
 		propose(command.KindCompact, command.AppendCompaction(nil, &command.Compaction{Revision: seat.Applied().Revision}))
 		time.Sleep(time.Minute) // the compaction deletes what it may
 		for w.read < seat.Applied().Position.Index {
-			nodetest.Check(t, w.writePending())
+			nodetest.Check(t, w.writePending(t.Context()))
 		}
 		nodetest.Check(t, w.file.Close())
 		text, err := os.ReadFile(path)

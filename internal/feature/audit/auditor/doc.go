@@ -7,7 +7,7 @@
 //	    itself says how far it is (auditlog.U3).
 //	D2  A record that the audit file still needs is deleted only when the changelog is larger than
 //	    MaxChangelogBytes. The file then says which changes are missing.
-//	D3  At most maxNotices notices a second go into the log. The others are counted.
+//	D3  At most maxNotices notices and as many operations a second go into the log. The others are counted.
 //	D4  No line holds a value, a password or a token.
 //
 // Use: New, then Run until the member stops.

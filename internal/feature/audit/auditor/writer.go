@@ -44,6 +44,8 @@ type writer struct {
 	read   ident.Index    // the records up to here are in the file
 	warned time.Time
 
+	inherited *auditlog.Line // the last change of an earlier process, until it is compared with the changelog
+
 	// These are for other goroutines.
 	failure  atomic.Pointer[error]
 	synced   atomic.Pointer[fileState] // never nil
@@ -73,9 +75,9 @@ func newWriter(c *Config, log *zap.Logger, clock node.Clock) *writer {
 
 // run writes the new changelog records once in each writeInterval, and a last time when ctx ends.
 func (w *writer) run(ctx context.Context) {
-	node.Every(ctx, w.clock, writeInterval, func() { w.handleResult(w.writePending()) })
-	if w.handleResult(w.writePending()); w.file == nil && w.failure.Load() == nil {
-		w.handleResult(w.writePending()) // the file was moved
+	node.Every(ctx, w.clock, writeInterval, func() { w.handleResult(w.writePending(ctx)) })
+	if w.handleResult(w.writePending(ctx)); w.file == nil && w.failure.Load() == nil {
+		w.handleResult(w.writePending(ctx)) // the file was moved
 	}
 	if w.file != nil {
 		w.handleResult(w.file.Close())
@@ -120,7 +122,7 @@ func (w *writer) open() (err error) {
 	}
 	w.publish(ident.Revision(w.file.Revision()))
 	w.read = w.synced.Load().prunable // the last entry may be there in part
-	return nil
+	return w.findInherited()
 }
 
 // publish makes the state of the file visible to other goroutines. The file is complete up to a revision. Compactions
@@ -145,7 +147,7 @@ func (w *writer) waitCaughtUp(ctx context.Context) {
 var errPassLimit = errors.New("enough records for one pass")
 
 // writePending writes the changelog records that are new since the last call.
-func (w *writer) writePending() error {
+func (w *writer) writePending(ctx context.Context) error {
 	if w.file == nil {
 		if err := w.open(); err != nil {
 			return err
@@ -158,8 +160,11 @@ func (w *writer) writePending() error {
 		w.node.KV().Retain(mvcc.ForAudit, 0) // there may be no changelog for a long time
 		return nil
 	}
-	if w.node.Applied().Position.Index <= w.read {
+	if w.inherited == nil && w.node.Applied().Position.Index <= w.read {
 		return nil
+	}
+	if w.inherited != nil && !w.canCompareInherited(ctx) {
+		return nil // the changelog keeps the records meanwhile
 	}
 	h, err := w.node.Hold()
 	if err != nil {
@@ -168,6 +173,11 @@ func (w *writer) writePending() error {
 	defer h.Release()
 	snapshot := h.DB.Snapshot()
 	defer snapshot.Close()
+	if w.inherited != nil {
+		if err := w.continueInherited(snapshot.Snapshot); err != nil {
+			return err
+		}
+	}
 	return w.writeRecords(snapshot.Snapshot)
 }
 

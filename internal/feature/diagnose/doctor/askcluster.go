@@ -70,7 +70,9 @@ func (f *facts) queryClusterData(ctx context.Context, o *Options) {
 		if answer, err := request(ctx, o, m, "the leases", m.client.Leases); err == nil {
 			f.leases = len(answer.Leases)
 		}
-		if m.authEnabled != nil && *m.authEnabled {
+		// Only Holdfast has an overview. It refuses every empty password, so trying one would only put a failed login
+		// of root into its audit file.
+		if m.authEnabled != nil && *m.authEnabled && m.overview == nil {
 			f.emptyRoot, _ = request(ctx, o, m, "whether root has a password", func(ctx context.Context) (bool, error) { return m.rootPasswordEmpty(ctx, o) })
 		}
 	}
