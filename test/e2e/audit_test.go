@@ -103,3 +103,44 @@ func TestAuditFailsIntegration(t *testing.T) {
 	}
 	await(false)
 }
+
+// With audit on two of three members, the commands work at every endpoint, also when one of the two is down. The doctor
+// tries no password.
+func TestAuditOnSomeMembersIntegration(t *testing.T) {
+	t.Parallel()
+	members := servertest.Members(t, 3, "--bcrypt-cost=4")
+	for i := range 2 {
+		members[i].Flags = append(members[i].Flags, "--audit-log="+filepath.Join(t.TempDir(), "audit.log"))
+	}
+	servers := servertest.StartCluster(t, members)
+	without, all := members[2].Client, members[0].Client+","+members[1].Client+","+members[2].Client
+	run := func(endpoints, line string) servertest.Result {
+		return servertest.Run(t, "", append(strings.Fields(line), "--user=root:pw", "--endpoints="+endpoints)...)
+	}
+	await := func(line, text string, times int) {
+		t.Helper()
+		servertest.WaitFor(t, line, func() bool { return strings.Count(run(without, line).Stdout, text) >= times })
+	}
+	await("audit verify", "as the cluster knows them", 2)
+	for _, line := range []string{"user add root:pw", "user grant-role root root", "auth enable", "audit verify"} {
+		if r := run(all, line); r.Code != 0 {
+			t.Fatalf("%s: %+v", line, r)
+		}
+	}
+	run(all, "doctor")
+	for _, m := range members { // a later refusal at each member shows that the file has the earlier ones
+		run(m.Client, "put k v --lease=77")
+	}
+	await("audit --kind=refused", "Put", 3)
+	if r := run(all, "audit --kind=refused"); r.Code != 0 || strings.Contains(r.Stdout, "authentication failed") {
+		t.Errorf("after the doctor: %+v", r)
+	}
+	if r := run(without, "audit --until=1h"); r.Code != 0 || r.Stdout != "" {
+		t.Errorf("an hour ago: %+v", r)
+	}
+	servers[0].Stop()
+	await("audit --since=1h", "UserAdd", 1)
+	if r := run(without, "audit verify"); r.Code != 1 || !strings.Contains(r.Stderr, `"m0"`) {
+		t.Errorf("a file that cannot be checked: %+v", r)
+	}
+}

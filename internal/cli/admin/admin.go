@@ -22,6 +22,7 @@ import (
 
 	"holdfast/internal/cli/cmdline"
 	"holdfast/internal/cli/connect"
+	"holdfast/internal/cli/output"
 	"holdfast/internal/cli/terminal"
 	"holdfast/internal/feature/recovery/objstore"
 )
@@ -57,7 +58,8 @@ func (t *tool) addTo(root *cobra.Command) {
 			c.AddCommand(keepEtcdCommand())
 		}
 	}
-	root.AddCommand(t.restoreCommand(), t.archiveCommand(), t.importCommand(), t.hashCommand(), t.migrateCommand())
+	root.AddCommand(output.WithJSONFlag(t.restoreCommand()), output.WithJSONFlag(t.importCommand()))
+	root.AddCommand(t.archiveCommand(), t.hashCommand(), t.migrateCommand())
 }
 
 // Main executes a command line of etcdutl and returns the exit code.

@@ -15,6 +15,7 @@ import (
 
 	"holdfast/internal/cli/cmdline"
 	"holdfast/internal/cli/connect"
+	"holdfast/internal/cli/output"
 	"holdfast/internal/lib/directory"
 	"holdfast/internal/lib/shell"
 	"holdfast/internal/lib/tlsconf"
@@ -23,7 +24,7 @@ import (
 // certificateCommand returns the commands for the certificates of clients. They need the secret, and no member.
 func certificateCommand() *cobra.Command {
 	c := &cobra.Command{Use: "certificate", Short: "Issue and revoke the certificates of clients with the cluster's secret"}
-	c.AddCommand(issueCommand(), revokeCommand())
+	c.AddCommand(output.WithJSONFlag(issueCommand()), output.WithJSONFlag(revokeCommand()))
 	return c
 }
 
@@ -93,10 +94,13 @@ func issueCommand() *cobra.Command {
 		if err := writeFiles(files, *force); err != nil {
 			return err
 		}
-		_, err = fmt.Fprintf(cmd.OutOrStdout(), "Wrote %s, %s and %s. The certificate is valid until %s.\nTo save them as a context, with the members' addresses:\n  %s\n",
+		result := output.Object{"name": name, "certFile": files[0].path, "keyFile": files[1].path,
+			"caFile": files[2].path, "validUntil": time.Now().Add(life).UTC().Format(time.DateOnly)}
+		return output.Result(cmd, result,
+			"Wrote %s, %s and %s. The certificate is valid until %s.\n"+
+				"To save them as a context, with the members' addresses:\n  %s\n",
 			files[0].path, files[1].path, files[2].path, time.Now().Add(life).UTC().Format(time.DateOnly),
 			shell.Command("holdfast", "context", "save", connect.ContextName(name), "--endpoints=127.0.0.1", "--cert="+files[0].path, "--key="+files[1].path, "--cacert="+files[2].path))
-		return err
 	})
 	return c
 }
@@ -152,8 +156,9 @@ func revokeCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		_, err = fmt.Fprintf(cmd.OutOrStdout(), "Revoked %s. Copy %s to every member; \"holdfast secret status\" shows who has it.\n", what, secretFile)
-		return err
+		result := output.Object{"revoked": arg, "file": secretFile}
+		return output.Result(cmd, result,
+			"Revoked %s. Copy %s to every member; \"holdfast secret status\" shows who has it.\n", what, secretFile)
 	})
 	return c
 }

@@ -25,6 +25,7 @@ import (
 
 	"holdfast/internal/cli/cmdline"
 	"holdfast/internal/cli/connect"
+	"holdfast/internal/cli/output"
 	"holdfast/internal/feature/diagnose/doctor"
 	"holdfast/internal/lib/tlsconf"
 )
@@ -44,9 +45,13 @@ func consoleCommand() *cobra.Command {
 	f := connect.NewProgram(c)
 	port := c.Flags().Uint16("port", 0, "`port` on the loopback address; 0 means any free one")
 	c.RunE = f.Action(func(cmd *cobra.Command, args []string, to *connect.Connector) error {
-		spec, timeout, form := to.Spec, to.Timeout, f.Globals.WriteOut
-		if len(args) > 0 || spec.Auth != nil || form != "simple" || spec.Secure.Cacert+spec.Secure.Cert == "" {
-			return cmdline.BadArguments("console needs --secret-file, or --cacert, --cert and --key; it takes no arguments, --user or --write-out")
+		if err := output.CheckSimpleOrJSON(f.Globals.WriteOut); err != nil {
+			return cmdline.BadArguments("--write-out is %q, but console supports simple and json", f.Globals.WriteOut)
+		}
+		spec, timeout := to.Spec, to.Timeout
+		if len(args) > 0 || spec.Auth != nil || spec.Secure.Cacert+spec.Secure.Cert == "" {
+			return cmdline.BadArguments("console needs --secret-file, or --cacert, --cert and --key; " +
+				"it takes no arguments or --user")
 		}
 		ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 		defer stop()
@@ -72,8 +77,13 @@ func consoleCommand() *cobra.Command {
 		for _, l := range listeners {
 			go func() { failed <- server.Serve(l) }()
 		}
-		fmt.Fprintf(cmd.OutOrStdout(), "The console of %s is at this link, which works once. Ctrl-C ends the access.\nhttp://%s:%d/?ticket=%s\n",
-			member, proxy.host, listeners[0].Addr().(*net.TCPAddr).Port, proxy.ticket)
+		port := listeners[0].Addr().(*net.TCPAddr).Port
+		link := fmt.Sprintf("http://%s:%d/?ticket=%s", proxy.host, port, proxy.ticket)
+		err = output.Result(cmd, output.Object{"member": member, "url": link},
+			"The console of %s is at this link, which works once. Ctrl-C ends the access.\n%s\n", member, link)
+		if err != nil {
+			return err
+		}
 		select {
 		case <-ctx.Done():
 			return nil

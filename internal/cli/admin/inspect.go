@@ -5,11 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/spf13/cobra"
 
 	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/output"
 	"holdfast/internal/cli/terminal"
 	"holdfast/internal/cluster/replica"
 	"holdfast/internal/feature/diagnose/doctor"
@@ -33,7 +35,7 @@ func inspectCommand() *cobra.Command {
 	var member stoppedMember
 	member.keys.AddTo(c.PersistentFlags())
 	c.PersistentFlags().StringVar(&member.dataDir, "data-dir", "default.holdfast", "the data directory of the member")
-	c.AddCommand(walCommand(&member), storeCommand(&member))
+	c.AddCommand(output.WithJSONFlag(walCommand(&member)), output.WithJSONFlag(storeCommand(&member)))
 	return c
 }
 
@@ -46,19 +48,34 @@ type stoppedMember struct {
 // errDamaged makes the process exit with an error after the damage was printed.
 var errDamaged = errors.New("damage was found")
 
+// inspection writes its report to out, and puts the figures for --write-out=json into result.
+type inspection func(cmd *cobra.Command, out io.Writer, d *datadir.Dir, result output.Object) error
+
 // runInspection returns the RunE of a command that inspects one part, "log" or "store", of a stopped member's
 // data directory. It prints errors itself, except errDamaged, which inspect has explained. Only the log can
 // be inspected without an encryption key.
-func runInspection(m *stoppedMember, part string, inspect func(*cobra.Command, io.Writer, *datadir.Dir) error) func(*cobra.Command, []string) error {
+func runInspection(m *stoppedMember, part string, inspect inspection) func(*cobra.Command, []string) error {
 	run := func(cmd *cobra.Command) error {
 		if err := cmdline.NormalizeFlags(cmd); err != nil {
 			return err
+		}
+		if records, _ := cmd.Flags().GetBool("records"); records && output.WantsJSON(cmd) {
+			return cmdline.BadArguments("--records prints text only; leave out --write-out")
 		}
 		keys := datadir.KeyOptions{Optional: part == "log" && len(m.keys.Keys) == 0}
 		return withDirectory(m.dataDir, &m.keys, datadir.Options{Keys: keys}, func(d *datadir.Dir) error {
 			progress := terminal.StartProgress(cmd, "reading the %s in %s", part, m.dataDir)
 			defer progress.End()
-			return inspect(cmd, progress.Writer(cmd.OutOrStdout()), d)
+			result := output.Object{}
+			err := inspect(cmd, progress.Writer(output.Prose(cmd)), d, result)
+			if err != nil && !errors.Is(err, errDamaged) {
+				return err
+			}
+			progress.End()
+			if err != nil {
+				result["damaged"] = true
+			}
+			return cmp.Or(output.ResultIfJSON(cmd, result), err)
 		})
 	}
 	return func(cmd *cobra.Command, _ []string) error {
@@ -80,11 +97,12 @@ func walCommand(m *stoppedMember) *cobra.Command {
 			"An encrypted log needs no key, except to be compared with the store.\n\n" +
 			"With --cut it says what would be lost by cutting a damaged log at the damage, and with --yes as well it cuts.",
 		Args: cobra.NoArgs,
-		RunE: runInspection(m, "log", func(cmd *cobra.Command, out io.Writer, d *datadir.Dir) error {
+		RunE: runInspection(m, "log", func(cmd *cobra.Command, out io.Writer, d *datadir.Dir,
+			result output.Object) error {
 			if cut {
-				return cutLog(out, d.LogDir(), yes)
+				return cutLog(out, d.LogDir(), yes, result)
 			}
-			return dumpLog(out, m.dataDir, d, records)
+			return dumpLog(out, m.dataDir, d, records, result)
 		}),
 	}
 	c.Flags().BoolVar(&records, "records", false, "print a line for each record")
@@ -95,7 +113,7 @@ func walCommand(m *stoppedMember) *cobra.Command {
 
 // dumpLog prints a summary of the write-ahead log. It returns errDamaged if the log, the store or a marker file of the
 // directory would keep the member from starting.
-func dumpLog(out io.Writer, dataDir string, d *datadir.Dir, printRecords bool) error {
+func dumpLog(out io.Writer, dataDir string, d *datadir.Dir, printRecords bool, result output.Object) error {
 	dir := d.LogDir()
 	lines := io.Writer(nil)
 	if printRecords {
@@ -105,6 +123,9 @@ func dumpLog(out io.Writer, dataDir string, d *datadir.Dir, printRecords bool) e
 	if err != nil {
 		return err
 	}
+	maps.Copy(result, output.Object{"cluster": r.Identity.Cluster.String(), "member": r.Identity.Member.String(),
+		"encrypted": r.Encrypted, "startIndex": r.Start.Index, "lastIndex": r.Last.Index, "lastTerm": r.Last.Term,
+		"commit": r.HardState.GetCommit(), "segments": r.Segments, "records": r.Records, "damaged": false})
 	fmt.Fprintf(out, "log              %s\n", dir)
 	fmt.Fprintf(out, "identity         %v\n", r.Identity)
 	if r.Encrypted {
@@ -167,11 +188,13 @@ func compareWithStore(out io.Writer, r wal.Report, d *datadir.Dir) error {
 }
 
 // cutLog prints what is lost by truncating the write-ahead log at its damage. Only with yes does it truncate.
-func cutLog(out io.Writer, dir string, yes bool) error {
+func cutLog(out io.Writer, dir string, yes bool, result output.Object) error {
 	loss, err := wal.PlanCut(vfs.Default, dir)
 	if err != nil {
 		return err
 	}
+	maps.Copy(result, output.Object{"cut": yes, "lastKeptIndex": loss.LastKept.Index, "lostEntries": loss.Entries,
+		"commit": loss.Committed})
 	fmt.Fprint(out, loss.String())
 	if !yes {
 		_, err := fmt.Fprintln(out, "Nothing has been changed. To cut, run the same command with --yes.")
@@ -192,10 +215,15 @@ func storeCommand(m *stoppedMember) *cobra.Command {
 		Long: "Shows which member the store belongs to, how far it has applied the log, and what it holds.\n\n" +
 			"With --check every block of every file is read and its checksum compared, and the history is checked against the versions.",
 		Args: cobra.NoArgs,
-		RunE: runInspection(m, "store", func(cmd *cobra.Command, out io.Writer, d *datadir.Dir) error {
+		RunE: runInspection(m, "store", func(cmd *cobra.Command, out io.Writer, d *datadir.Dir,
+			result output.Object) error {
 			fs := d.Encrypting(vfs.Default)
 			if check {
+				result["damaged"] = false
 				return checkStore(cmd, out, fs, d.StoreDir())
+			}
+			if output.WantsJSON(cmd) {
+				return summarizeStore(fs, d.StoreDir(), result)
 			}
 			return store.Inspect(fs, d.StoreDir(), out, store.Dump{Records: records, Describe: map[byte]store.Describer{
 				store.FamilyAuth:    auth.Describe,
@@ -207,6 +235,21 @@ func storeCommand(m *stoppedMember) *cobra.Command {
 	c.Flags().BoolVar(&records, "records", false, "print a line for each record")
 	c.Flags().BoolVar(&check, "check", false, "read and check everything")
 	return c
+}
+
+// summarizeStore puts the identity and the totals of a store into result.
+func summarizeStore(fs vfs.FS, dir string, result output.Object) error {
+	db, err := store.OpenReadOnly(fs, dir, store.Options{})
+	if err != nil {
+		return err
+	}
+	defer db.Close(false)
+	a, err := db.Applied()
+	maps.Copy(result, output.Object{"cluster": db.Identity.Cluster.String(), "member": db.Identity.Member.String(),
+		"appliedIndex": a.Position.Index, "appliedTerm": a.Position.Term,
+		"revision": a.Revision, "compacted": a.Compacted,
+		"keys": a.LiveKeys, "liveBytes": a.LiveBytes, "versions": a.Versions, "size": db.Usage()})
+	return err
 }
 
 // checkStore checks the checksums of the store's files and, if they are intact, the consistency of its records.

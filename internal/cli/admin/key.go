@@ -14,6 +14,7 @@ import (
 
 	"holdfast/internal/cli/cmdline"
 	"holdfast/internal/cli/connect"
+	"holdfast/internal/cli/output"
 	"holdfast/internal/feature/recovery/archive"
 	"holdfast/internal/feature/recovery/objstore"
 	"holdfast/internal/lib/charset"
@@ -29,7 +30,8 @@ func (t *tool) keyCommand() *cobra.Command {
 		Use:   "key",
 		Short: "Create and rotate the keys for encryption at rest, and show what they encrypt",
 	}
-	c.AddCommand(keyNewCommand(), keyRotateCommand(), t.keyRetireCommand(), t.keyStatusCommand())
+	c.AddCommand(output.WithJSONFlag(keyNewCommand()), output.WithJSONFlag(keyRotateCommand()),
+		output.WithJSONFlag(t.keyRetireCommand()), t.keyStatusCommand())
 	return c
 }
 
@@ -49,9 +51,11 @@ func keyNewCommand() *cobra.Command {
 			if err := createKeyFile(path, key, 0o600); err != nil {
 				return err
 			}
-			_, err := fmt.Fprintf(cmd.OutOrStdout(), "Wrote the master key %s. Start each member with --encryption-key=%s.\n"+
-				"Keep a copy away from the members and their backups: without a key, the data is lost.\n", key.ID(), shell.Quote(path))
-			return err
+			result := output.Object{"id": key.ID(), "file": path}
+			return output.Result(cmd, result,
+				"Wrote the master key %s. Start each member with --encryption-key=%s.\n"+
+					"Keep a copy away from the members and their backups: without a key, the data is lost.\n",
+				key.ID(), shell.Quote(path))
 		}),
 	}
 	c.Flags().BoolVar(&recovery, "recovery", false, "write a recovery key: the private half to FILE, the public half to FILE.pub")
@@ -66,9 +70,11 @@ func newRecoveryKey(cmd *cobra.Command, path string) error {
 	if err := createKeyFile(path+".pub", public, 0o644); err != nil {
 		return errors.Join(err, os.Remove(path))
 	}
-	_, err := fmt.Fprintf(cmd.OutOrStdout(), "Wrote the recovery key %s. Give the members and \"holdfast backup\" --recovery-key=%s.\n"+
-		"Move %s to a safe place. To open data with it, give it as --encryption-key.\n", public.ID(), shell.Quote(path+".pub"), shell.Quote(path))
-	return err
+	result := output.Object{"id": public.ID(), "file": path, "publicFile": path + ".pub"}
+	return output.Result(cmd, result,
+		"Wrote the recovery key %s. Give the members and \"holdfast backup\" --recovery-key=%s.\n"+
+			"Move %s to a safe place. To open data with it, give it as --encryption-key.\n",
+		public.ID(), shell.Quote(path+".pub"), shell.Quote(path))
 }
 
 func createKeyFile(path string, key crypt.FileKey, mode fs.FileMode) error {
@@ -99,9 +105,11 @@ func keyRotateCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "Added the master key %s. Copy %s to every member and to your safe copy.\n"+
-				"\"holdfast key status\" shows when the old keys are no longer needed.\n", key.ID(), shell.Quote(path))
-			return err
+			result := output.Object{"id": key.ID(), "file": path}
+			return output.Result(cmd, result,
+				"Added the master key %s. Copy %s to every member and to your safe copy.\n"+
+					"\"holdfast key status\" shows when the old keys are no longer needed.\n",
+				key.ID(), shell.Quote(path))
 		}),
 	}
 }
@@ -162,7 +170,9 @@ func (t *tool) keyRetireCommand() *cobra.Command {
 			}
 			e, err := timelines[0].Timeline.Encryption(cmd.Context())
 			if err == nil {
-				_, err = fmt.Fprintf(cmd.OutOrStdout(), "Only these keys open %s now: %s.\n", place, strings.Join(e.Keys, ", "))
+				result := output.Object{"timeline": place, "keys": e.Keys}
+				err = output.Result(cmd, result,
+					"Only these keys open %s now: %s.\n", place, strings.Join(e.Keys, ", "))
 			}
 			return err
 		}),

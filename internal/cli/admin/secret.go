@@ -12,6 +12,7 @@ import (
 
 	"holdfast/internal/cli/cmdline"
 	"holdfast/internal/cli/connect"
+	"holdfast/internal/cli/output"
 	"holdfast/internal/cli/terminal"
 	"holdfast/internal/feature/diagnose/doctor"
 	"holdfast/internal/lib/directory"
@@ -40,7 +41,7 @@ func editFrom(step string) secretEdit {
 // secretCommand returns the commands for the secret from which a cluster derives its certificates.
 func secretCommand() *cobra.Command {
 	c := &cobra.Command{Use: "secret", Short: "Create and rotate the secret from which a cluster derives its certificates"}
-	c.AddCommand(secretStatusCommand(), &cobra.Command{
+	c.AddCommand(secretStatusCommand(), output.WithJSONFlag(&cobra.Command{
 		Use:   "new <file>",
 		Short: "Write a new secret to a file, for \"serve --secret-file\"",
 		Long:  "Writes a new secret to a file that only its owner may read. Whoever has the secret can be a member and any user.",
@@ -50,11 +51,13 @@ func secretCommand() *cobra.Command {
 				return fmt.Errorf(`%s exists and was left as it is; "holdfast secret add" begins to change the secret of a cluster`, path)
 			}
 			if err == nil {
-				_, err = fmt.Fprintf(cmd.OutOrStdout(), "Wrote %s. Copy it to each member's machine, readable only by the member's user.\n", path)
+				result := output.Object{"file": path}
+				err = output.Result(cmd, result,
+					"Wrote %s. Copy it to each member's machine, readable only by the member's user.\n", path)
 			}
 			return err
 		}),
-	})
+	}))
 	for _, e := range secretEdits {
 		c.AddCommand(e.command())
 	}
@@ -92,7 +95,7 @@ func secretAction(c *cobra.Command, run func(cmd *cobra.Command, path, form stri
 		if len(args) > 0 || path == "" {
 			return cmdline.BadArguments("secret %s takes no arguments, and needs --secret-file", cmd.Name())
 		}
-		if form != "simple" && (cmd.Name() != "status" || form != "json" && form != "table") {
+		if output.CheckSimpleOrJSON(form) != nil && (cmd.Name() != "status" || form != "table") {
 			return cmdline.BadArguments("--write-out is %q, which secret %s does not support", form, cmd.Name())
 		}
 		return run(cmd, path, form, func() ([]doctor.MemberSecret, error) {
@@ -136,7 +139,9 @@ func (e secretEdit) command() *cobra.Command {
 			return nil
 		})
 		if err == nil {
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s has %v. Copy it to every member. %s\n", path, after, advice)
+			result := output.Object{"file": path, "secrets": after}
+			err = output.Result(cmd, result,
+				"%s has %v. Copy it to every member. %s\n", path, after, advice)
 		}
 		return err
 	})

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/output"
 	"holdfast/internal/cli/terminal"
 	"holdfast/internal/config"
 	"holdfast/internal/feature/migrate/etcdfile"
@@ -86,8 +87,10 @@ func snapshotExportCommand() *cobra.Command {
 			if s.Following.Refuses() == machine.ErrFollowing {
 				fmt.Fprintf(cmd.ErrOrStderr(), "The member followed %s, which may have later writes.\n", shell.Text(s.Following.DescribeSource()))
 			}
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "Snapshot saved at %s. It is at revision %d with %s.\n", args[1], s.Revision, terminal.Count(cmd, s.Keys, "key"))
-			return err
+			result := output.Object{"file": args[1], "revision": s.Revision, "keys": s.Keys}
+			return output.Result(cmd, result,
+				"Snapshot saved at %s. It is at revision %d with %s.\n",
+				args[1], s.Revision, terminal.Count(cmd, s.Keys, "key"))
 		}),
 	}
 	keys.AddTo(c.Flags())
@@ -271,5 +274,11 @@ func runRestore(cmd *cobra.Command, o restore.Options, do func(*terminal.Progres
 	warnOfRunningClusters(cmd, o, r)
 	warnOfOwner(cmd, o.DataDir)
 	warnOfOwner(cmd, o.WALDir)
-	return printStartCommand(cmd, o)
+	if err := printStartCommand(cmd, o); err != nil || cmd.Parent().Name() == "snapshot" {
+		return err // etcd's "snapshot restore" has no JSON
+	}
+	return output.ResultIfJSON(cmd, output.Object{"dataDir": o.DataDir, "name": o.Name, "token": o.Token,
+		"member": r.Identity.Member.String(), "cluster": r.Identity.Cluster.String(),
+		"revision": r.Revision, "bumpRevision": o.BumpRevision,
+		"keys": r.Keys, "leases": r.Leases, "users": r.Users, "roles": r.Roles})
 }

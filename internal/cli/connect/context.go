@@ -20,6 +20,7 @@ import (
 
 	"holdfast/internal/cli/cmdline"
 	"holdfast/internal/cli/keyfile"
+	"holdfast/internal/cli/output"
 	"holdfast/internal/cli/terminal"
 	"holdfast/internal/lib/directory"
 	"holdfast/internal/lib/shell"
@@ -205,7 +206,7 @@ settings of a context. The contexts are in ~/.config/holdfast/contexts.yaml, whi
 			if err := editContexts(func(all *contexts) error { return change(cmd, all, name) }); err != nil {
 				return err
 			}
-			_, err := fmt.Fprintln(cmd.OutOrStdout(), strings.ReplaceAll(done, "NAME", name))
+			err := output.Result(cmd, output.Object{"context": name}, "%s\n", strings.ReplaceAll(done, "NAME", name))
 			warnIfOverridden(cmd)
 			return err
 		})}
@@ -235,6 +236,9 @@ settings of a context. The contexts are in ~/.config/holdfast/contexts.yaml, whi
 			return err
 		}),
 		&cobra.Command{Use: "list", Short: "List the contexts, without their passwords", Args: cobra.NoArgs, RunE: cmdline.Action(listContexts)})
+	for _, sub := range cmd.Commands() {
+		output.WithJSONFlag(sub)
+	}
 	return cmd
 }
 
@@ -253,6 +257,7 @@ func saveContext(cmd *cobra.Command, all *contexts, name string) (err error) {
 		}
 		saved[f.Name] = value
 	})
+	delete(saved, "write-out") // it is for this command only
 	if err == nil && saved["endpoints"]+saved["discovery-srv"] == "" {
 		return cmdline.BadArguments("a context needs --endpoints or --discovery-srv")
 	}
@@ -267,13 +272,20 @@ func listContexts(cmd *cobra.Command, _ []string) error {
 	}
 	defer warnIfOverridden(cmd)
 	var rows [][]string
+	list := []output.Object{}
 	for _, name := range slices.Sorted(maps.Keys(all.Saved)) {
 		flags, current := all.Saved[name], ""
 		if name == all.Current {
 			current = "*"
 		}
 		user, _, _ := strings.Cut(flags["user"], ":")
-		rows = append(rows, []string{current, name, cmp.Or(flags["discovery-srv"], flags["endpoints"]), cmp.Or(user, flags["cert"], flags["secret-file"])})
+		endpoints := cmp.Or(flags["discovery-srv"], flags["endpoints"])
+		identity := cmp.Or(user, flags["cert"], flags["secret-file"])
+		rows = append(rows, []string{current, name, endpoints, identity})
+		list = append(list, output.Object{"name": name, "endpoints": endpoints, "identity": identity})
+	}
+	if output.WantsJSON(cmd) {
+		return output.ResultIfJSON(cmd, output.Object{"current": all.Current, "contexts": list})
 	}
 	return terminal.PrintTextTable(cmd, []string{"current", "name", "endpoints", "identity"}, rows)
 }

@@ -13,8 +13,10 @@ import (
 // SafeStdout returns the command's standard output. On a terminal, it escapes control characters in
 // users' text, because they could change what the terminal shows. Files and pipes get every byte
 // unchanged, and so does all output under the names of etcd's tools.
-func SafeStdout(cmd *cobra.Command) io.Writer {
-	out := cmd.OutOrStdout()
+func SafeStdout(cmd *cobra.Command) io.Writer { return Safe(cmd, cmd.OutOrStdout()) }
+
+// Safe is SafeStdout for any stream.
+func Safe(cmd *cobra.Command, out io.Writer) io.Writer {
 	if !ScreenOf(cmd, out).Terminal {
 		return out
 	}

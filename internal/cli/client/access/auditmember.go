@@ -86,7 +86,8 @@ func reachMembers(ctx context.Context, c *connect.Connector) (endpoints []string
 	parallel.Each(candidates, func(i int, endpoint string) {
 		ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 		defer cancel()
-		if first, err := auditLines(ctx, c, []string{endpoint}, &holdfastpb.AuditRequest{OnlyMarks: true}, nil); err == nil {
+		first, err := auditLines(ctx, c, []string{endpoint}, &holdfastpb.AuditRequest{OnlyMarks: true}, nil)
+		if err == nil {
 			ids[i] = first.Member
 		}
 	})

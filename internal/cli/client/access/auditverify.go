@@ -11,6 +11,7 @@ import (
 
 	"holdfast/internal/cli/cmdline"
 	"holdfast/internal/cli/connect"
+	"holdfast/internal/cli/output"
 	"holdfast/internal/feature/audit/auditlog"
 	"holdfast/internal/holdfastpb"
 )
@@ -23,7 +24,8 @@ func auditVerifyCommand(f *connect.Program) *cobra.Command {
 minute each member tells the cluster the hash of its last line, so that a file that was rewritten as a whole is found, too.
 
 Without a file, those of the members at --endpoints are checked against what every one of them knows. With a file, it and the
-rotated files beside it are checked, against the cluster only if --endpoints is given.
+rotated files beside it are checked, against the cluster only if --endpoints is given. Members without
+--audit-log are left out; if no endpoint has it, the other members are checked.
 
 It exits with 0 if every line is as it was written, and with 1 if one is not, if lines are missing, or if a file is empty.`,
 		Example: `  audit verify --endpoints=10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379
@@ -46,8 +48,7 @@ It exits with 0 if every line is as it was written, and with 1 if one is not, if
 				if err := checker.CheckPath(path); err != nil {
 					return cmdline.WithExitCode(cmdline.ExitFailed, err)
 				}
-				printAuditCheck(cmd, path, &checker)
-				return nil
+				return printAuditCheck(cmd, path, &checker)
 			}
 			return verifyMembers(ctx, c, cmd)
 		}),
@@ -111,20 +112,47 @@ func marksOf(ctx context.Context, c *connect.Connector, path string) (map[uint64
 	return known[member], nil
 }
 
-// verifyMembers checks each endpoint's audit file: against the hash chain in
-// its lines, and against the hashes that the cluster stores, which reveal a
-// file that was rewritten as a whole.
+// verifyMembers checks the audit files of the endpoints, or those of the other members if no endpoint has one.
 func verifyMembers(ctx context.Context, c *connect.Connector, cmd *cobra.Command) error {
-	known, members, err := fetchMarks(ctx, c)
-	if err != nil {
+	_, err := verifyEndpoints(ctx, c, cmd)
+	if !hasNoFile(err) {
 		return err
 	}
+	endpoints, unreached, reachErr := reachMembers(ctx, c)
+	if reachErr != nil || len(endpoints) == 0 {
+		return errors.Join(err, reachErr)
+	}
+	all := *c
+	all.Spec.Endpoints = endpoints
+	known, err := verifyEndpoints(ctx, &all, cmd)
+	for _, m := range unreached {
+		if known[m.ID] != nil {
+			err = errors.Join(err, notReached(m))
+		}
+	}
+	return cmdline.WithExitCode(cmdline.ExitFailed, err)
+}
+
+// verifyEndpoints checks each endpoint's audit file: against the hash chain in its lines, and against the hashes that
+// the cluster stores, which it returns. An endpoint without a file is an error only if none has one.
+func verifyEndpoints(ctx context.Context, c *connect.Connector, cmd *cobra.Command) (auditMarks, error) {
+	known, members, err := fetchMarks(ctx, c)
+	if err != nil {
+		return nil, err
+	}
 	var failures error
+	var withoutFile []string
 	for i, endpoint := range c.Spec.Endpoints {
 		checker := auditlog.Checker{Marks: known[members[i]]}
 		_, err := auditLines(ctx, c, []string{endpoint}, &holdfastpb.AuditRequest{}, func(text []byte) error {
 			return checker.Add(bytes.TrimSuffix(text, []byte("\n")))
 		})
+		if hasNoFile(err) {
+			if withoutFile = append(withoutFile, endpoint); len(withoutFile) == len(c.Spec.Endpoints) {
+				return known, err
+			}
+			continue
+		}
 		if err == nil {
 			err = checker.End()
 		}
@@ -132,24 +160,34 @@ func verifyMembers(ctx context.Context, c *connect.Connector, cmd *cobra.Command
 			failures = errors.Join(failures, fmt.Errorf("%s, after line %d: %w", endpoint, checker.Last.Line, err))
 			continue
 		}
-		printAuditCheck(cmd, endpoint, &checker)
+		failures = errors.Join(failures, printAuditCheck(cmd, endpoint, &checker))
 	}
-	return cmdline.WithExitCode(cmdline.ExitFailed, failures)
+	for _, endpoint := range withoutFile {
+		fmt.Fprintf(cmd.ErrOrStderr(), "%s: not checked, because it runs without --audit-log\n", endpoint)
+	}
+	return known, cmdline.WithExitCode(cmdline.ExitFailed, failures)
 }
 
 // printAuditCheck prints the result for an audit file that has passed the
 // check. source is its path or endpoint.
-func printAuditCheck(cmd *cobra.Command, source string, c *auditlog.Checker) {
+func printAuditCheck(cmd *cobra.Command, source string, c *auditlog.Checker) error {
+	result := output.Object{"source": source, "lines": c.Lines, "firstTime": c.First.Time, "lastTime": c.Last.Time,
+		"compared": c.Marked > 0, "gaps": c.Gaps, "repeated": c.Repeated}
 	if c.Lines == 0 {
-		fmt.Fprintf(cmd.OutOrStdout(), "%s: there are no lines yet\n", source)
-		return
+		return output.Result(cmd, result, "%s: there are no lines yet\n", source)
 	}
 	compared := "not compared with the cluster"
 	if c.Marked > 0 {
 		compared = "as the cluster knows them"
 	}
-	fmt.Fprintf(cmd.OutOrStdout(), "%s: %d lines from %s to %s are as they were written, %s\n", source, c.Lines, c.First.Time, c.Last.Time, compared)
+	text := fmt.Sprintf("%s: %d lines from %s to %s are as they were written, %s\n",
+		source, c.Lines, c.First.Time, c.Last.Time, compared)
 	if c.Gaps > 0 {
-		fmt.Fprintf(cmd.OutOrStdout(), "%s: %d lines say that changes were not noted; --kind=%s shows them\n", source, c.Gaps, auditlog.MethodGap)
+		text += fmt.Sprintf("%s: %d lines say that changes were not noted; --kind=%s shows them\n",
+			source, c.Gaps, auditlog.MethodGap)
 	}
+	if c.Repeated > 0 {
+		text += fmt.Sprintf("%s: %d lines repeat earlier ones, with the same index and part\n", source, c.Repeated)
+	}
+	return output.Result(cmd, result, "%s", text)
 }

@@ -22,6 +22,7 @@ import (
 
 	"holdfast/internal/cli/cmdline"
 	"holdfast/internal/cli/connect"
+	"holdfast/internal/cli/output"
 	"holdfast/internal/cli/terminal"
 	"holdfast/internal/feature/recovery/backup"
 	"holdfast/internal/holdfastpb"
@@ -192,7 +193,11 @@ func takeBackup(ctx context.Context, c *connect.Connector, cmd *cobra.Command, p
 			why = " It is a full file because " + reason + "."
 		}
 	}
-	_, err = fmt.Fprintf(cmd.OutOrStdout(), "Saved %s in %s: %s in %v.%s\n", saved, file.Name, shell.Size(file.Size), time.Since(began).Round(time.Millisecond), why)
+	took := time.Since(began).Round(time.Millisecond)
+	if !output.WantsJSON(cmd) {
+		_, err = fmt.Fprintf(cmd.OutOrStdout(), "Saved %s in %s: %s in %v.%s\n",
+			saved, file.Name, shell.Size(file.Size), took, why)
+	}
 	if first {
 		warnOfEarlierBackups(ctx, c, cmd, client, path, file.BackupID) // before confirm makes this one the last
 	}
@@ -205,10 +210,18 @@ func takeBackup(ctx context.Context, c *connect.Connector, cmd *cobra.Command, p
 	if o.keep > 0 && file.BackupID&command.BackupTag != command.BackupBegun {
 		cmdline.Warn(cmd, "the member runs an older release, so --keep tells clusters apart only by their ids. All clusters with default settings share one.")
 	}
-	return errors.Join(err, o.prune(ctx, cmd, dir, path, func(chain backup.Chain) bool {
+	removed, pruneErr := o.prune(ctx, cmd, dir, path, func(chain backup.Chain) bool {
 		last := lastHeader(chain)
 		return last.BackupID != 0 && (last.Cluster != file.Cluster || slices.Contains(r.first.Foreign, last.BackupID))
-	}))
+	})
+	result := output.Object{"name": file.Name, "full": file.IsFull(), "reason": reason, "encrypted": file.Encrypted,
+		"since": file.Since, "revision": file.Revision, "size": file.Size, "seconds": took.Seconds(),
+		"removed": append([]string{}, removed...)}
+	text := ""
+	if len(removed) > 0 {
+		text = "Removed " + strings.Join(removed, ", ") + ".\n"
+	}
+	return errors.Join(err, pruneErr, output.Result(cmd, result, "%s", text))
 }
 
 // confirm tells the cluster that the backup with a mark is stored, unless an older member has counted it already.
@@ -231,14 +244,15 @@ func confirm(ctx context.Context, c *connect.Connector, client *clientv3.Client,
 func lastHeader(chain backup.Chain) backup.Header { return chain[max(len(chain.Usable())-1, 0)].Header }
 
 // prune removes old backups as --keep says. It leaves the chains of other clusters, for which foreign is true, and names them.
-func (o *backupOptions) prune(ctx context.Context, cmd *cobra.Command, dir *backup.Dir, path string, foreign func(backup.Chain) bool) error {
+func (o *backupOptions) prune(ctx context.Context, cmd *cobra.Command, dir *backup.Dir, path string,
+	foreign func(backup.Chain) bool) (removed []string, err error) {
 	chains := dir.Chains()
 	if n := len(chains); n > 1 && len(chains[n-1]) == 1 && foreign(chains[n-2]) {
 		cmdline.Warn(cmd, "%s belongs to another cluster (%v). That is expected after a restore. Otherwise check --endpoints, and give each cluster its own directory: restore takes the last backup of any cluster.",
 			chains[n-2][0].Name, chains[n-2][0].Cluster)
 	}
 	if o.keep == 0 {
-		return nil
+		return nil, nil
 	}
 	var left []string
 	for _, chain := range chains {
@@ -255,11 +269,7 @@ func (o *backupOptions) prune(ctx context.Context, cmd *cobra.Command, dir *back
 	if len(locked) > 0 {
 		cmdline.Warn(cmd, "--keep has left %s and the changes after them, because they need a key that is not given. Remove them yourself when nobody needs them.", strings.Join(locked, ", "))
 	}
-	if len(removed) > 0 {
-		_, printErr := fmt.Fprintf(cmd.OutOrStdout(), "Removed %s.\n", strings.Join(removed, ", "))
-		err = cmp.Or(err, printErr)
-	}
-	return err
+	return removed, err
 }
 
 // continued returns the backup on which the next, incremental one builds. It

@@ -30,8 +30,8 @@ func EditCommand(f *connect.Program) *cobra.Command {
 the key meanwhile. The key keeps its lease. A final line break that the editor adds is left out.`,
 		Args: cmdline.Args(cobra.ExactArgs(1), "edit needs one key, and got %d arguments"),
 		RunE: f.Action(func(cmd *cobra.Command, args []string, c *connect.Connector) error {
-			if f.Globals.WriteOut != output.Simple && cmd.Flags().Changed("write-out") {
-				return output.UnsupportedFormat(f.Globals.WriteOut)
+			if err := output.CheckSimpleOrJSON(f.Globals.WriteOut); err != nil && cmd.Flags().Changed("write-out") {
+				return err
 			}
 			return editKey(c, cmd, args[0])
 		}),
@@ -80,7 +80,7 @@ func editKey(c *connect.Connector, cmd *cobra.Command, key string) error {
 		cmdline.Warn(cmd, "your text is in %s.", file.Name())
 		return err
 	}
-	_, err = fmt.Fprintln(cmd.OutOrStdout(), message)
+	err = output.Result(cmd, output.Object{"changed": !bytes.Equal(value, stored.Value)}, "%s\n", message)
 	return errors.Join(err, os.Remove(file.Name()))
 }
 
@@ -94,6 +94,9 @@ func runEditor(cmd *cobra.Command, file string, before []byte) ([]byte, error) {
 		run = exec.Command(editor, file)
 	}
 	run.Stdin, run.Stdout, run.Stderr = cmd.InOrStdin(), cmd.OutOrStdout(), cmd.ErrOrStderr()
+	if output.WantsJSON(cmd) {
+		run.Stdout = run.Stderr
+	}
 	if err := run.Run(); err != nil {
 		return nil, fmt.Errorf("the editor %q failed, so nothing was saved: %w", editor, err)
 	}

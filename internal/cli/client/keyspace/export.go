@@ -119,8 +119,8 @@ refuses --delete, because these files do not name their prefix.`,
 		if err != nil {
 			return err
 		}
-		if f.Globals.WriteOut != output.Simple && cmd.Flags().Changed("write-out") {
-			return output.UnsupportedFormat(f.Globals.WriteOut)
+		if err := output.CheckSimpleOrJSON(f.Globals.WriteOut); err != nil && cmd.Flags().Changed("write-out") {
+			return err
 		}
 		keyfile.LimitMemory()
 		file, err := readKeyFile(cmd, args[0])
@@ -208,12 +208,17 @@ func planLoad(ctx context.Context, c *connect.Connector, client *clientv3.Client
 // print shows each change with the lines of the value that differ.
 func (p *loadPlan) print(cmd *cobra.Command) error {
 	s := &terminal.Writer{Out: cmd.OutOrStdout()}
+	changes := []output.Object{}
 	for _, w := range p.writes {
 		verb := "change"
 		if w.to == nil {
 			verb = "delete"
 		} else if w.modRevision == 0 {
 			verb = "create"
+		}
+		if output.WantsJSON(cmd) {
+			changes = append(changes, output.Object{"change": verb, "key": []byte(w.key)})
+			continue
 		}
 		s.Printf("%s %s\n", verb, shell.Text(w.key))
 		old, now := slices.Collect(strings.Lines(string(p.before[w.key]))), slices.Collect(strings.Lines(string(w.to.GetValue())))
@@ -230,8 +235,17 @@ func (p *loadPlan) print(cmd *cobra.Command) error {
 			s.Printf("  + %q\n", line)
 		}
 	}
-	s.Printf("A load would create %s, change %d and delete %d.%s\n", terminal.Count(cmd, p.created, "key"), p.changed, p.deleted, p.describeKept(cmd))
-	return s.Err
+	if s.Err != nil {
+		return s.Err
+	}
+	result := p.counts()
+	result["changes"] = changes
+	return output.Result(cmd, result, "A load would create %s, change %d and delete %d.%s\n",
+		terminal.Count(cmd, p.created, "key"), p.changed, p.deleted, p.describeKept(cmd))
+}
+
+func (p *loadPlan) counts() output.Object {
+	return output.Object{"created": p.created, "changed": p.changed, "deleted": p.deleted, "kept": p.kept}
 }
 
 func (p *loadPlan) describeKept(cmd *cobra.Command) string {
@@ -253,8 +267,8 @@ func (p *loadPlan) write(ctx context.Context, cmd *cobra.Command, c *connect.Con
 		err = w.flush(ctx)
 	}
 	if err == nil && w.conflicts == 0 {
-		_, err = fmt.Fprintf(cmd.OutOrStdout(), "Created %s, changed %d and deleted %d.%s\n", terminal.Count(cmd, p.created, "key"), p.changed, p.deleted, p.describeKept(cmd))
-		return err
+		return output.Result(cmd, p.counts(), "Created %s, changed %d and deleted %d.%s\n",
+			terminal.Count(cmd, p.created, "key"), p.changed, p.deleted, p.describeKept(cmd))
 	}
 	hint := fmt.Sprintf("%d of %d changes were made", w.written, len(p.writes))
 	if w.unknown > 0 {

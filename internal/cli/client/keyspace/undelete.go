@@ -67,8 +67,8 @@ prints an undo command. That command undoes only these changes, and only of keys
 		if err != nil {
 			return err
 		}
-		if f.Globals.WriteOut != output.Simple {
-			return output.UnsupportedFormat(f.Globals.WriteOut)
+		if err := output.CheckSimpleOrJSON(f.Globals.WriteOut); err != nil {
+			return err
 		}
 		c, err := f.Connector(cmd)
 		if err != nil {
@@ -89,12 +89,16 @@ prints an undo command. That command undoes only these changes, and only of keys
 				}
 			}
 			if o.at == "" {
-				if gone, err := u.findLastRevision(ctx); err != nil || !gone {
+				if gone, err := u.findLastRevision(ctx); err != nil {
 					return err
+				} else if !gone {
+					return u.printJSON(&keyWriter{})
 				}
 			}
-			if anyToWrite, err := u.preview(ctx); err != nil || !anyToWrite {
+			if anyToWrite, err := u.preview(ctx); err != nil {
 				return err
+			} else if !anyToWrite {
+				return u.printJSON(&keyWriter{})
 			}
 			if yes, _ := cmd.Flags().GetBool("yes"); !yes && !terminal.IsInteractive(cmd) {
 				return &cmdline.Error{Code: cmdline.ExitFailed, Err: errors.New("nothing was written, because there is no terminal to confirm at"), Hint: "With --yes the command does not ask."}
@@ -166,7 +170,8 @@ func (u *undeletion) findLastRevision(ctx context.Context) (gone bool, err error
 		return false, err
 	}
 	if current.Count > 0 {
-		_, err := fmt.Fprintln(terminal.SafeStdout(u.cmd), "The key is there, so there is nothing to write. --changed with --at gives it an earlier value.")
+		_, err := fmt.Fprintln(output.Prose(u.cmd),
+			"The key is there, so there is nothing to write. --changed with --at gives it an earlier value.")
 		return false, err
 	}
 	var last keyVersion
@@ -193,7 +198,7 @@ func (u *undeletion) findLastRevision(ctx context.Context) (gone bool, err error
 		return false, err
 	}
 	u.request.Revision, u.request.Time = revision, 0
-	_, err = fmt.Fprintf(terminal.SafeStdout(u.cmd), "Compared with %s:\n", stateText(revision, 0))
+	_, err = fmt.Fprintf(output.Prose(u.cmd), "Compared with %s:\n", stateText(revision, 0))
 	return true, err
 }
 
@@ -303,7 +308,7 @@ func (u *undeletion) eachDiff(ctx context.Context, visit func(d keyDiff) error) 
 	err := u.history.Keys(ctx, u.request, func(part *holdfastpb.KeysResponse) error {
 		if part.Revision != 0 && u.request.Revision == 0 {
 			u.request.Revision, u.request.Time = part.Revision, 0 // the next pass reads the same state
-			fmt.Fprintf(terminal.SafeStdout(u.cmd), "Compared with %s:\n", stateText(part.Revision, part.Time))
+			fmt.Fprintf(output.Prose(u.cmd), "Compared with %s:\n", stateText(part.Revision, part.Time))
 		}
 		for _, kv := range part.Kvs {
 			u.existed = true
@@ -380,7 +385,7 @@ const maxPreviewKeys = 100
 func (u *undeletion) preview(ctx context.Context) (anyToWrite bool, err error) {
 	counts := map[byte]int{}
 	chosen, total := 0, 0
-	s := &terminal.Writer{Out: terminal.SafeStdout(u.cmd)}
+	s := &terminal.Writer{Out: output.Prose(u.cmd)}
 	err = u.eachDiff(ctx, func(d keyDiff) error {
 		counts[d.sign]++
 		if d.chosen {

@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"holdfast/internal/cli/cmdline"
-	"holdfast/internal/cli/terminal"
+	"holdfast/internal/cli/output"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/shell"
 )
@@ -56,7 +56,8 @@ func (u *undeletion) proposeLastDeletion(ctx context.Context) error {
 		return err
 	}
 	u.request.Revision, u.request.Time = last.Revision-1, 0
-	_, err = fmt.Fprintf(terminal.SafeStdout(u.cmd), "The last deletion was in %s. Compared with revision %d:\n", last.moment(), u.request.Revision)
+	_, err = fmt.Fprintf(output.Prose(u.cmd), "The last deletion was in %s. Compared with revision %d:\n",
+		last.moment(), u.request.Revision)
 	return err
 }
 

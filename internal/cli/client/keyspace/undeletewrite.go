@@ -14,6 +14,7 @@ import (
 
 	"holdfast/internal/cli/cmdline"
 	"holdfast/internal/cli/connect"
+	"holdfast/internal/cli/output"
 	"holdfast/internal/cli/terminal"
 )
 
@@ -72,7 +73,7 @@ func (u *undeletion) write(ctx context.Context) error {
 	if err == nil {
 		err = w.flush(ctx)
 	}
-	s := &terminal.Writer{Out: terminal.SafeStdout(u.cmd)}
+	s := &terminal.Writer{Out: output.Prose(u.cmd)}
 	if w.conflicts > 0 {
 		s.Printf(terminal.Wording(u.cmd, "Keys skipped, because somebody else changed them meanwhile: %d.\n",
 			"%d keys were changed by somebody else meanwhile, and stay as they are.\n"), w.conflicts)
@@ -83,10 +84,23 @@ func (u *undeletion) write(ctx context.Context) error {
 	if w.written > 0 {
 		s.Printf(terminal.Wording(u.cmd, "Keys written or deleted: %d.", "%d keys were written or deleted.")+" To take it back:\n%s\n", w.written, u.undoCommand(w.revisions))
 	}
+	if s.Err == nil { // also after a failure, because some keys may have been written
+		s.Err = u.printJSON(&w)
+	}
 	if err != nil {
 		return &cmdline.Error{Code: cmdline.ExitFailed, Err: connect.PlainError(ctx, err), Hint: "To write the rest: " + u.commandAt(u.request.Revision)}
 	}
 	return s.Err
+}
+
+// printJSON prints what w has written, if JSON was asked for.
+func (u *undeletion) printJSON(w *keyWriter) error {
+	result := output.Object{"fromRevision": u.request.Revision, "written": w.written, "conflicts": w.conflicts,
+		"unknown": w.unknown}
+	if w.written > 0 {
+		result["undo"] = u.undoCommand(w.revisions)
+	}
+	return output.ResultIfJSON(u.cmd, result)
 }
 
 // add adds a write to the next transaction. It first executes one that has maxOps writes or would become too large.

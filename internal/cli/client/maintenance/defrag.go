@@ -11,6 +11,7 @@ import (
 
 	"holdfast/internal/cli/cmdline"
 	"holdfast/internal/cli/connect"
+	"holdfast/internal/cli/output"
 	"holdfast/internal/cli/terminal"
 )
 
@@ -33,8 +34,8 @@ func DefragCommand(f *connect.Program) *cobra.Command {
 		switch {
 		case !purge && cmd.Flags().Changed("wait"):
 			return cmdline.BadArguments("--wait needs --purge; --command-timeout limits a plain defrag")
-		case purge && cmd.Flags().Changed("write-out") && f.Globals.WriteOut != "simple":
-			return cmdline.BadArguments("defrag --purge writes plain text only; leave out --write-out")
+		case purge && cmd.Flags().Changed("write-out") && output.CheckSimpleOrJSON(f.Globals.WriteOut) != nil:
+			return cmdline.BadArguments("defrag --purge writes plain text or JSON only")
 		}
 		c, err := f.TextConnector(cmd)
 		if err != nil {

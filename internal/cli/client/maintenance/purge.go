@@ -17,6 +17,7 @@ import (
 
 	"holdfast/internal/cli/cmdline"
 	"holdfast/internal/cli/connect"
+	"holdfast/internal/cli/output"
 	"holdfast/internal/cli/terminal"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/shell"
@@ -25,7 +26,7 @@ import (
 // purgeAll purges the members at these endpoints in turn: each rewrites its files, so that none keeps a compacted
 // value. It prints what may still contain deleted values. With cluster, it fails unless all members were purged.
 func purgeAll(cmd *cobra.Command, c *connect.Connector, endpoints []string, cluster bool, wait time.Duration) error {
-	var remainingCopies []string
+	remainingCopies, results := []string{}, []output.Object{}
 	var members []*holdfastpb.Member
 	var failures error
 	purged := make(map[uint64]bool)
@@ -46,11 +47,13 @@ func purgeAll(cmd *cobra.Command, c *connect.Connector, endpoints []string, clus
 		}
 		purged[r.Header.GetMemberId()] = true
 		members = r.Members
+		results = append(results, output.Object{"endpoint": endpoint, "compacted": r.Compacted,
+			"sizeBefore": r.BytesBefore, "sizeAfter": r.BytesAfter})
 		what := fmt.Sprintf("what was compacted up to revision %d", r.Compacted)
 		if r.Compacted <= 0 {
 			what = "nothing, because it was never compacted"
 		}
-		fmt.Fprintf(cmd.OutOrStdout(), "%s: purged %s. The store had %s and has %s. It took %v.\n",
+		fmt.Fprintf(output.Prose(cmd), "%s: purged %s. The store had %s and has %s. It took %v.\n",
 			endpoint, what, shell.Size(r.BytesBefore), shell.Size(r.BytesAfter), time.Since(start).Round(time.Millisecond))
 		for _, holder := range r.Holders {
 			if !slices.Contains(remainingCopies, holder) {
@@ -71,12 +74,13 @@ func purgeAll(cmd *cobra.Command, c *connect.Connector, endpoints []string, clus
 		remainingCopies = append(remainingCopies, fmt.Sprintf("member %x (%q), which this command has not purged: %s", m.Id, m.Name, advice))
 	}
 	if len(purged) > 0 {
-		fmt.Fprintln(cmd.OutOrStdout(), "Deleted values may still be in:")
+		fmt.Fprintln(output.Prose(cmd), "Deleted values may still be in:")
 		for _, holder := range append(remainingCopies, "snapshots and other copies that were made before now, and free blocks of the disks") {
-			fmt.Fprintln(cmd.OutOrStdout(), "  -", holder)
+			fmt.Fprintln(output.Prose(cmd), "  -", holder)
 		}
 	}
-	return cmdline.WithExitCode(cmdline.ExitFailed, failures)
+	err := output.ResultIfJSON(cmd, output.Object{"purged": results, "remainingCopies": remainingCopies})
+	return cmdline.WithExitCode(cmdline.ExitFailed, errors.Join(failures, err))
 }
 
 // findLoginEndpoint returns the id of the member at endpoint, and where to log in for it. That is the member itself,

@@ -17,6 +17,7 @@ import (
 
 	"holdfast/internal/cli/cmdline"
 	"holdfast/internal/cli/connect"
+	"holdfast/internal/cli/output"
 	"holdfast/internal/cli/terminal"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/shell"
@@ -49,14 +50,18 @@ func memberRepairCommand(f *connect.Program) *cobra.Command {
 			progress.End()
 			switch {
 			case err != nil:
-				failures = errors.Join(failures, fmt.Errorf("%s: %w", endpoint, err))
+				err = fmt.Errorf("%s: %w", endpoint, err)
 			case r == nil:
-				fmt.Fprintf(cmd.OutOrStdout(), "%s: this member is not in quarantine; there is nothing to repair.\n", endpoint)
+				err = output.Result(cmd, repairResult(endpoint, nil),
+					"%s: this member is not in quarantine; there is nothing to repair.\n", endpoint)
 			default:
 				repaired++
-				fmt.Fprintf(cmd.OutOrStdout(), "%s: repaired in %v. It was in quarantine because %s. Its digest agrees with the majority's after entry %d, its keys at revision %d.\n",
+				err = output.Result(cmd, repairResult(endpoint, r),
+					"%s: repaired in %v. It was in quarantine because %s. "+
+						"Its digest agrees with the majority's after entry %d, its keys at revision %d.\n",
 					endpoint, time.Duration(r.Nanoseconds).Round(time.Millisecond), r.Cause, r.Index, r.Revision)
 			}
+			failures = errors.Join(failures, err)
 		}
 		if failures == nil && repaired == 0 {
 			return cmdline.WithExitCode(cmdline.ExitFailed, errors.New("no member was repaired"))
@@ -64,6 +69,11 @@ func memberRepairCommand(f *connect.Program) *cobra.Command {
 		return failures
 	})
 	return cmd
+}
+
+// repairResult returns the JSON for a member, as the user has named it. r is nil if it needed no repair.
+func repairResult(member string, r *holdfastpb.RepairResponse) output.Object {
+	return output.Object{"member": member, "repaired": r != nil, "cause": r.GetCause()}
 }
 
 // repairNamed repairs the quarantined member with this name or id. Such a
@@ -92,8 +102,9 @@ func repairNamed(ctx context.Context, cmd *cobra.Command, connector *connect.Con
 		case r == nil:
 			return fmt.Errorf("%s is not in quarantine; there is nothing to repair", name)
 		}
-		_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s: repaired in %v. Its digest and its keys agree with the majority's.\n", name, time.Duration(r.Nanoseconds).Round(time.Millisecond))
-		return err
+		return output.Result(cmd, repairResult(name, r),
+			"%s: repaired in %v. Its digest and its keys agree with the majority's.\n",
+			name, time.Duration(r.Nanoseconds).Round(time.Millisecond))
 	}
 	return failures
 }

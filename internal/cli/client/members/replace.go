@@ -20,6 +20,7 @@ import (
 
 	"holdfast/internal/cli/cmdline"
 	"holdfast/internal/cli/connect"
+	"holdfast/internal/cli/output"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/shell"
 	"holdfast/internal/lib/throttle"
@@ -46,8 +47,11 @@ func memberReplaceCommand(f *connect.Program) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			r.out, r.connector = cmd.OutOrStdout(), connector
-			return r.run(cmd.Context())
+			r.out, r.connector = output.Prose(cmd), connector
+			if err := r.run(cmd.Context()); err != nil {
+				return err
+			}
+			return output.ResultIfJSON(cmd, output.Object{"replaced": r.old, "member": fmt.Sprintf("%x", r.newID)})
 		}),
 	}
 	cmd.Flags().StringVar(&r.name, "name", "", "`name` of the new member")
@@ -68,6 +72,7 @@ type replacement struct {
 	out        io.Writer
 	printed    map[string]bool // messages that were printed, so that each appears once
 	clientURLs []string        // client URLs of the new member when it runs
+	newID      uint64
 }
 
 // membership is the state of the cluster with respect to the replacement.
@@ -94,7 +99,7 @@ func (r *replacement) run(ctx context.Context) error {
 		switch {
 		case err == nil:
 			if known = true; s.new != nil {
-				r.clientURLs = s.new.ClientURLs
+				r.newID, r.clientURLs = s.new.ID, s.new.ClientURLs
 			}
 			done, err = r.step(ctx, client, s)
 		case known: // the only endpoint may be that of the old member, which may be gone
