@@ -90,7 +90,10 @@ type Succession struct {
 	// appended are the ends of this member's log at the last three ticks, oldest first. A follower keeps up if it has
 	// the oldest.
 	appended [3]ident.Index
-	unsynced ident.Index // the end of the log when the current write to it began
+	// committed are the commit indexes at those ticks. The oldest counts, so that disks which end a stall at almost the
+	// same time cause no handover.
+	committed [3]ident.Index
+	unsynced  ident.Index // the end of the log when the current write to it began
 
 	// Every member counts setbacks, because any of them may be the next leader. A setback of a voter is a handover to
 	// it that failed, or a short tenure that ended in a leader with a lower priority. A member also counts one for itself
@@ -184,8 +187,16 @@ func (s *Succession) wouldLeadBetter(now time.Duration, f Leadership, v Voter, c
 		return f.Accused
 	case FullDisk:
 		return m.found == DiskFull && m.hasRoom(p)
-	case SlowLog: // if the voter has synced what this member waits for, then the disk is slow, and not the load high
-		return m.log.lasted >= s.election/2 && v.Match >= s.unsynced
+	case SlowLog:
+		// If the others have committed what this member waits for, then its disk is slow, and not the load high. One
+		// fast voter is not enough: votes need syncs too, so the cluster would have no leader until the stall ends.
+		// For the same reason, this member must have waited clearly longer than the voter has lately (H2).
+		slow := s.election / 2
+		if p != nil {
+			slow += p.longStall
+		}
+		stillCommit := f.Commit > s.committed[0] || f.Commit >= s.appended[0]
+		return m.log.lasted >= slow && min(v.Match, s.committed[0]) >= s.unsynced && stillCommit
 	case StalledApplier:
 		return m.found == ApplierStalled && p != nil && m.serves(p) && p.report.Applied > m.facts.Applied
 	case LostVoter:
@@ -296,6 +307,7 @@ func (s *Succession) begin(h Handover) {
 // observe records a handover that has failed, the end of the log, and since when each voter is connected and fit.
 func (s *Succession) observe(now time.Duration, f Leadership) {
 	s.appended = [3]ident.Index{s.appended[1], s.appended[2], f.Appended}
+	s.committed = [3]ident.Index{s.committed[1], s.committed[2], f.Commit}
 	if s.monitor.log.lasted == 0 {
 		s.unsynced = f.Appended
 	}

@@ -21,7 +21,7 @@ type leading struct {
 func newLeading(t *testing.T) *leading {
 	c := newCluster(3, time.Second)
 	l := &leading{c, NewSuccession(c.members[0].Monitor, time.Second, zap.NewNop()),
-		Leadership{State: replica.State{Role: raft.StateLeader, Term: 1, Leader: 1, Appended: 10}}}
+		Leadership{State: replica.State{Role: raft.StateLeader, Term: 1, Leader: 1, Appended: 10, Commit: 10}}}
 	for _, id := range []ident.MemberID{2, 3} {
 		l.Voters = append(l.Voters, Voter{Follower: replica.Follower{ID: id, Match: 10, State: replica.Replicating, Active: true}, Connected: true})
 	}
@@ -56,6 +56,9 @@ func TestCauses(t *testing.T) {
 		"an untrusted state":         {func(l *leading) { l.Accused, l.Voters[0].Corrupt = true, true }, 3, Untrusted},
 		"a slow log":                 {func(l *leading) { l.members[0].logStalls, l.Voters[0].Match = true, 9 }, 3, SlowLog},
 		"a slow log everywhere":      {func(l *leading) { l.members[0].logStalls, l.Appended = true, 11 }, 0, 0},
+		"a slow log in a majority": {func(l *leading) {
+			l.members[0].logStalls, l.Voters[0].Match, l.Commit = true, 9, 9
+		}, 0, 0},
 		"an applier, during a change": {func(l *leading) {
 			l.members[0].applierStalls, l.members[1].applierStalls, l.Changing = true, true, true
 		}, 3, StalledApplier},
