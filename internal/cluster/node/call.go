@@ -22,6 +22,7 @@ const (
 	CallBusy     = "busy"     // asks for a member's recent activity
 	CallRenew    = "renew"    // renews leases for a member that lags or is unhealthy
 	CallAssure   = "assure"   // asks the leader for AssuredTTLs
+	CallMayRenew = "mayrenew" // asks the leader whether a token may renew a lease
 	CallTimeline = "timeline" // asks which timeline a member has seen in an archive
 	CallRepair   = "repair"   // makes a member in quarantine fetch its state again
 	CallFollow   = "follow"   // asks the leader about a migration; a space and a method follow the name
@@ -48,7 +49,7 @@ func (p *Peers) Call(ctx context.Context, from ident.MemberID, method string, re
 		return []byte(p.refusalToLead(ctx, request)), nil
 	case CallHash:
 		return p.node.Observer.Hash(ctx, request)
-	case CallReport, CallBusy, CallRenew, CallAssure, CallTimeline, CallRepair, CallFollow:
+	case CallReport, CallBusy, CallRenew, CallAssure, CallMayRenew, CallTimeline, CallRepair, CallFollow:
 		if h, ok := p.callHandlers.Load(name); ok {
 			return h.(CallHandler)(ctx, argument, request)
 		}

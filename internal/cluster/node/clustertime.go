@@ -15,7 +15,8 @@ import (
 
 // Cluster time is the clock of leases and tokens. Each entry carries it, and a new leader continues it from the last
 // applied entry. So a crash lengthens leases by the age of that entry, and never shortens them. Between entries, the
-// other members learn the time from the leader's health reports.
+// other members learn the time from the leader's health reports. It stands still while nothing can commit: see
+// leaderClock.
 
 // timekeeper is the state that lets an idle leader log the time rarely.
 type timekeeper struct {

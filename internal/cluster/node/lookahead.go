@@ -1,7 +1,6 @@
 package node
 
 import (
-	"context"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -22,6 +21,7 @@ type lookahead struct {
 	// committed is an index up to which the entries in this member's log are committed. raft's commit
 	// index may be higher, while the log still has entries there that are about to be replaced.
 	committed atomic.Uint64
+	unwritten unwrittenEntries
 
 	mu struct {
 		sync.Mutex
@@ -82,37 +82,6 @@ func (n *Node) LeaseDeadline(l lease.Lease) uint64 {
 		return l.Deadline
 	}
 	return max(l.Deadline, a.mu.read.Deadline(l.ID))
-}
-
-// AssuredTTLs returns for each lease how long after the start of the call it cannot expire, whichever uncommitted
-// entries survive. Any later leader begins after that start, and continues the cluster time from a part of this leader's
-// log. The errors are ErrNotLeader and those of ReadIndex.
-func (n *Node) AssuredTTLs(ctx context.Context, ids []ident.LeaseID) ([]time.Duration, error) {
-	lead := n.leading.Load()
-	if lead == nil || !lead.ready {
-		return nil, ErrNotLeader
-	}
-	if err := n.ReadIndex(ctx); err != nil {
-		return nil, err
-	}
-	a := &n.lookahead
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if m := n.Replica.Machine(); !a.mu.tail.BelongsTo(m) || a.mu.term != lead.term {
-		a.mu.tail, a.mu.term = m.UncommittedLookahead(), lead.term
-	}
-	for last, more := n.Replica.Log().LastIndex(), true; more; {
-		_, more = n.Replica.LookAhead(a.mu.tail, last)
-	}
-	now, leading := n.ClusterTime()
-	assured := make([]time.Duration, len(ids))
-	for i, id := range ids {
-		assured[i] = a.mu.tail.Assured(id, now)
-	}
-	if !leading || n.Replica.Log().Last().Term != lead.term {
-		return nil, ErrNotLeader
-	}
-	return assured, nil
 }
 
 // reset drops what was read for a machine that has been replaced.

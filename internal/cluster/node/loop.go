@@ -33,9 +33,9 @@ import (
 type leaderTerm struct {
 	term  ident.Term
 	ready bool
-	at    ident.Index   // the last entry applied at that moment
-	base  uint64        // cluster time at that entry, in nanoseconds
-	since time.Duration // that moment in the node's time
+	at    ident.Index  // the last entry applied at that moment
+	base  uint64       // cluster time at that entry, in nanoseconds
+	clock *leaderClock // continues from base
 }
 
 // loopState belongs to the loop's goroutine alone.
@@ -72,6 +72,7 @@ type loopState struct {
 	startTerm     ident.Term // an earlier run of this member may have led in terms up to this one
 	started       time.Duration
 	ticked        time.Duration // when the loop last ticked
+	tickedCommit  ident.Index   // the commit index then
 	ticksAdvanced bool          // the first election was brought forward, or that is no longer needed
 	elected       time.Duration // when a leader last became known; 0 before that
 	failing       bool          // nothing is appended or applied any more; see transferAfterFailure
@@ -140,6 +141,7 @@ func (l *loopState) tick() {
 		l.queueAppend(&replica.Append{})
 	}
 	l.node.Replica.Tick()
+	l.keepClockRunning(now)
 	l.node.Leases().SetTime(l.elapsed())
 	if len(l.earlySnapshots) > 0 && l.state.Leader != 0 {
 		for _, in := range l.earlySnapshots {
@@ -181,6 +183,7 @@ func (l *loopState) step() error {
 		switch w := w.(type) {
 		case *replica.Append:
 			l.pacer.appending--
+			l.node.lookahead.unwritten.pop()
 			l.publishCommitIndex(w)
 		case *replica.Configure:
 			l.memberChanges.configuring--
@@ -382,7 +385,8 @@ func (t *leaderTerm) elapsed(now time.Duration) uint64 {
 	if t == nil || !t.ready {
 		return 0
 	}
-	return t.base + uint64(now-t.since)
+	elapsed, _ := t.clock.read(now)
+	return elapsed
 }
 
 // elapsed returns the cluster time for an entry that is made now.
@@ -441,6 +445,7 @@ func (l *loopState) queueAppend(a *replica.Append) {
 		l.postponed = nil
 	}
 	l.pacer.appending++
+	l.node.lookahead.unwritten.push(a.Entries)
 	l.node.writer.queued.Add(1)
 	l.node.writer.queue.put(a)
 }
@@ -461,7 +466,11 @@ func (l *loopState) updateLeadership() {
 		fallthrough
 	default:
 		if !lead.ready && applied.Position.Term == lead.term {
-			l.node.leading.Store(&leaderTerm{term: lead.term, ready: true, at: applied.Position.Index, base: applied.Elapsed, since: l.node.now()})
+			now := l.node.now()
+			l.node.leading.Store(&leaderTerm{
+				term: lead.term, ready: true, at: applied.Position.Index, base: applied.Elapsed,
+				clock: &leaderClock{elapsed: applied.Elapsed, at: now, limit: now + l.node.Settings.ElectionTimeout},
+			})
 			l.node.loop.signal() // changes and reads may have waited for this
 		}
 	}

@@ -23,8 +23,9 @@ type readBatch struct {
 	indexed atomic.Bool // the index is known, but may not be applied yet
 
 	// Guarded by the lock of the queue.
-	context uint64 // of the first attempt to get the index
-	index   ident.Index
+	context   uint64 // of the first attempt to get the index
+	index     ident.Index
+	confirmed chan struct{} // closed when index is known; nil unless confirmLeader waits for that
 }
 
 // readQueue batches linearizable reads. One read index serves all reads that began before it was asked for.
@@ -115,6 +116,9 @@ func (q *readQueue) setIndex(r replica.Read) {
 		case r.Context-b.context <= q.mu.context-b.context: // from b's first attempt to the last; contexts may wrap around
 			b.index = r.Index
 			b.indexed.Store(true)
+			if b.confirmed != nil {
+				close(b.confirmed)
+			}
 		default:
 			waiting++
 		}
@@ -183,6 +187,35 @@ func (n *Node) ReadIndex(ctx context.Context) error {
 			return ErrTimeoutAppliedIndex
 		}
 		timeout.Reset(extra)
+	}
+}
+
+// confirmLeader is the first half of ReadIndex. It returns an index that covers every write acknowledged before the
+// call, and does not wait until that index is applied.
+func (n *Node) confirmLeader(ctx context.Context) (ident.Index, error) {
+	if n.Current() {
+		return n.applied.Load().Position.Index, nil
+	}
+	batch, _, err := n.reads.join()
+	if err != nil {
+		return 0, err
+	}
+	n.loop.signal()
+	n.reads.mu.Lock()
+	if batch.confirmed == nil {
+		batch.confirmed = make(chan struct{})
+	}
+	n.reads.mu.Unlock()
+	if batch.indexed.Load() { // setIndex may have come before the channel
+		return batch.index, nil
+	}
+	select {
+	case <-batch.confirmed:
+		return batch.index, nil
+	case <-batch.done:
+		return batch.index, batch.err
+	case <-ctx.Done():
+		return 0, ctx.Err()
 	}
 }
 

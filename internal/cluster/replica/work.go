@@ -175,6 +175,12 @@ func (r *Replica) LookAhead(l *machine.Lookahead, committed ident.Index) (replie
 	if err != nil {
 		return nil, false
 	}
+	replies, ok := LookAt(l, entries)
+	return replies, ok && next+ident.Index(len(entries)) <= committed
+}
+
+// LookAt passes entries to l, which must expect the first of them next. ok is false if one cannot be decoded.
+func LookAt(l *machine.Lookahead, entries []*raftpb.Entry) (replies []machine.Reply, ok bool) {
 	for _, e := range entries {
 		data := e.GetData()
 		if e.GetType() != raftpb.EntryNormal {
@@ -186,5 +192,5 @@ func (r *Replica) LookAhead(l *machine.Lookahead, committed ident.Index) (replie
 		}
 		replies = l.Read(replies, ident.Index(e.GetIndex()), data)
 	}
-	return replies, next+ident.Index(len(entries)) <= committed
+	return replies, true
 }
