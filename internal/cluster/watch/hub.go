@@ -82,6 +82,7 @@ type Hub struct {
 		ring       ring
 		live       index
 		newLagging []*Watcher // lagging watchers that the catch-up loop has not taken over yet
+		absent     absentWatchers
 		streams    int
 		clients    map[string]int // number of streams by connection
 		watchers   int
@@ -102,6 +103,7 @@ type counts struct {
 	pending       atomic.Int64 // events in queues
 	sent          atomic.Int64
 	prevKV        atomic.Int64 // watchers that want previous versions
+	absentPrevKV  atomic.Bool  // an absent watcher wants them
 	fragmenting   atomic.Int64 // watchers that want each event as one piece
 	read          atomic.Int64 // changes read from the history
 	ringOversized atomic.Bool  // the ring has more than its usual size
@@ -140,7 +142,7 @@ func (h *Hub) Counts() Counts {
 // WantsPrevKV reports whether some watcher wants previous versions. The applier asks before it
 // applies a batch, and collects previous versions only if needed. If a batch lacks them, such a
 // watcher still gets them, more slowly, from the history.
-func (h *Hub) WantsPrevKV() bool { return h.counts.prevKV.Load() > 0 }
+func (h *Hub) WantsPrevKV() bool { return h.counts.prevKV.Load() > 0 || h.counts.absentPrevKV.Load() }
 
 // Publish takes the changes of a batch that the store has published. The applier calls it before it wakes the callers
 // of the batch's commands. So a client that writes and then requests progress gets a revision that includes its write.
@@ -150,7 +152,7 @@ func (h *Hub) Publish(c mvcc.Changes) {
 		h.mu.Unlock()
 		return
 	}
-	if h.mu.watchers == 0 {
+	if !h.anyAbsent() && h.mu.watchers == 0 {
 		h.mu.rev = c.Last
 		h.mu.ring.reset(c.Last + 1)
 		h.mu.Unlock()
@@ -198,6 +200,7 @@ func (h *Hub) Publish(c mvcc.Changes) {
 func (h *Hub) Rebase(kv *mvcc.Store) {
 	h.mu.Lock()
 	h.mu.kv = kv
+	h.forgetAbsent()
 	switch rev := kv.Revision(); {
 	case rev > h.mu.rev:
 		h.skip(h.mu.rev+1, rev)

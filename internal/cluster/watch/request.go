@@ -189,12 +189,13 @@ func (s *Stream) register(r *Request) *Watcher {
 // lags, unless the recent revisions in memory serve it at once. lags reports that the catch-up loop must wake.
 func (h *Hub) startWatcher(w *Watcher, rev ident.Revision) (lags bool) {
 	s := w.stream
+	next, returning := h.returning(w)
 	switch compacted := h.mu.kv.Compacted(); {
 	case w.start == 0:
 		w.next = rev + 1
 	case w.start > h.mu.rev:
 		w.next = w.start
-	case w.start < compacted:
+	case w.start < compacted && !returning:
 		s.setState(w, lagging)
 		h.cancelCompacted(w, compacted)
 		return false
@@ -203,7 +204,7 @@ func (h *Hub) startWatcher(w *Watcher, rev ident.Revision) (lags bool) {
 			// The previous versions are compacted, but the ring may have them. Kubernetes expects none.
 			h.mu.ring.noPrevKV = max(h.mu.ring.noPrevKV, compacted)
 		}
-		w.next = w.start
+		w.next = next
 		s.setState(w, lagging)
 		if !h.promote(w) {
 			h.mu.newLagging = append(h.mu.newLagging, w)
@@ -304,7 +305,8 @@ func (s *Stream) Tick() {
 // Resumable reports whether the client could resume all watchers on another stream without meeting a compaction that
 // this member knows. A client resumes after the last response of each watcher. So the caller must first send progress,
 // which has a notification for each watcher that asked for them. It belongs to the goroutine that calls Take.
-// Without fromHistory, no watcher may have to resume below the current revision.
+// Without fromHistory, no watcher may have to resume below the current revision. If the result is true, the caller
+// must end the stream, and the hub expects that its watchers may return: see absent.go.
 func (s *Stream) Resumable(fromHistory bool) (progress []Response, ok bool) {
 	h := s.hub
 	h.mu.Lock()
@@ -321,5 +323,6 @@ func (s *Stream) Resumable(fromHistory bool) (progress []Response, ok bool) {
 			return nil, false
 		}
 	}
+	h.expectBack(s)
 	return progress, true
 }
