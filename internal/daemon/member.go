@@ -399,8 +399,9 @@ func (m *Member) serveClients() error {
 		Fail: m.node.Fail,
 	})
 	m.node.Peers.HandleCall(node.CallReport, func(ctx context.Context, _ string, _ []byte) ([]byte, error) { return m.report(ctx) })
-	m.node.Peers.HandleCall(node.CallRenew, m.server.RenewForPeer)
-	m.node.Peers.HandleCall(node.CallAssure, m.server.AssureForPeer)
+	m.node.Peers.HandleCall(node.CallRenew, m.server.Renewer.RenewForPeer)
+	m.node.Peers.HandleCall(node.CallAssure, m.server.Renewer.AssureForPeer)
+	m.node.Peers.HandleCall(node.CallMayRenew, m.server.MayRenewForPeer)
 	m.node.Peers.HandleCall(node.CallBusy, func(ctx context.Context, _ string, _ []byte) ([]byte, error) { return m.server.ActivityReport(ctx) })
 	m.node.Peers.HandleCall(node.CallRepair, func(ctx context.Context, _ string, _ []byte) ([]byte, error) {
 		return nil, m.repair(ctx, uint64(m.node.MemberID()))

@@ -41,7 +41,10 @@ func setRoom(free uint64, members ...*membertest.Member) {
 }
 
 func startWithDisks(t *testing.T, flags ...string) *membertest.Cluster {
-	c := membertest.NewCluster(t, 3, append(flags, defaultTimeouts...)...)
+	return startOnGaugedDisks(membertest.NewCluster(t, 3, append(flags, defaultTimeouts...)...))
+}
+
+func startOnGaugedDisks(c *membertest.Cluster) *membertest.Cluster {
 	for _, m := range c.Members {
 		m.FS = &gaugedDisk{FS: m.FS}
 	}

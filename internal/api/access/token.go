@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"holdfast/internal/api/rpcerror"
+	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/auth"
 	"holdfast/internal/state/command"
 )
@@ -40,20 +41,42 @@ func (c *Control) tokenIdentity(token string, users *auth.Snapshot) (auth.Identi
 	case c.o.Tokens.jwt != nil:
 		return c.o.Tokens.jwt.identity(token, time.Now())
 	case c.o.Tokens.simple:
-		known := c.node.Auth().Token(tokenID(token))
-		if known == nil {
-			return auth.Identity{}, false
-		}
-		now, _ := c.node.ClusterTime()
-		if !known.Alive(now) {
-			return auth.Identity{}, false
-		}
-		if known.Use(now) {
-			c.node.TokenUsed(known)
-		}
-		return auth.Identity{Name: known.User, Revision: users.Revision()}, true
+		return c.simpleIdentity(tokenID(token), users)
 	}
 	return auth.Identity{}, false
+}
+
+// simpleIdentity is tokenIdentity for the ID of a simple token.
+func (c *Control) simpleIdentity(id command.TokenID, users *auth.Snapshot) (auth.Identity, bool) {
+	known := c.node.Auth().Token(id)
+	now, _ := c.node.ClusterTime()
+	if known == nil || !known.Alive(now) {
+		return auth.Identity{}, false
+	}
+	if known.Use(now) {
+		c.node.TokenUsed(known)
+	}
+	return auth.Identity{Name: known.User, Revision: users.Revision()}, true
+}
+
+// SimpleTokenOf returns the ID of the call's simple token, which need not be valid.
+func (c *Control) SimpleTokenOf(ctx context.Context) (command.TokenID, bool) {
+	token, ok := tokenOf(ctx)
+	return tokenID(token), ok && c.o.Tokens.simple
+}
+
+// AuthoriseRenewalByToken authorises a renewal for another member, whose client has shown the token with this ID. An ID
+// is no secret, so it must never come from a client.
+func (c *Control) AuthoriseRenewalByToken(ctx context.Context, token command.TokenID, lease ident.LeaseID) error {
+	_, err := c.confirmDenial(ctx, CurrentIfPossible, func() (Caller, error) {
+		users := c.node.Auth().Snapshot()
+		id, known := c.simpleIdentity(token, users)
+		if !known {
+			return Caller{}, auth.ErrInvalidToken
+		}
+		return Caller{}, users.Allow(id, &command.LeaseRenew{IDs: []ident.LeaseID{lease}}, c.o.LeaseKeys)
+	})
+	return err
 }
 
 // Authenticate exchanges a password for a token. It starts again if the password may have changed meanwhile.

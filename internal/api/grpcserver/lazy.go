@@ -47,14 +47,20 @@ func SendsLazily(ctx context.Context) bool {
 
 // Reset ends the call of ctx because its client does not read, and drops its queued data. It
 // returns false if this package does not serve that call. gRPC clients report ResourceExhausted.
-func Reset(ctx context.Context) bool {
+func Reset(ctx context.Context) bool { return resetWith(ctx, http2.ErrCodeEnhanceYourCalm) }
+
+// RefuseStream ends the call of ctx as unprocessed, if this package serves it. The handler must not have acted on the
+// call: gRPC clients repeat it once by themselves, and then report Unavailable.
+func RefuseStream(ctx context.Context) { resetWith(ctx, http2.ErrCodeRefusedStream) }
+
+func resetWith(ctx context.Context, code http2.ErrCode) bool {
 	c := callOf(ctx)
 	if c == nil {
 		return false
 	}
 	c.conn.mu.Lock()
 	defer c.conn.mu.Unlock()
-	c.conn.resetCall(c, http2.ErrCodeEnhanceYourCalm)
+	c.conn.resetCall(c, code)
 	return true
 }
 

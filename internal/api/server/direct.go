@@ -8,6 +8,7 @@ import (
 
 	"holdfast/internal/api/access"
 	"holdfast/internal/api/grpcserver"
+	"holdfast/internal/api/renewal"
 	"holdfast/internal/api/requestmem"
 	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/lib/ident"
@@ -85,7 +86,7 @@ func (p *directCall) OnResult(reply machine.Reply, err error, alone bool) {
 		go p.serve(p.m.unary) // waits until the hold ends, if that has not happened yet
 	case reply.Err != nil:
 		p.fail(rpcerror.Status(reply.Err))
-	case p.m.name == "LeaseGrant" && time.Since(p.start) > promptResponse:
+	case p.m.name == "LeaseGrant" && time.Since(p.start) > renewal.PromptResponse:
 		granted := reply // a copy, so that other replies stay on the stack
 		go p.serve(func(ctx context.Context, _ []byte) (*answer, error) { return p.s.grantAnswer(ctx, granted, p.start) })
 	case len(reply.Body) > smallBody:

@@ -43,8 +43,8 @@ type eventStream struct {
 	onClose       func() // called when the call has ended; may be nil
 	finished      atomic.Bool
 
-	returned atomic.Bool // it was admitted during the present fault, so its client has no other member
-	move     func()      // ends the call so that its client opens it elsewhere, unless the client would lose by that
+	duringFault bool   // it was admitted while the member turned clients away
+	move        func() // ends the call so that its client opens it elsewhere, unless the client would lose by that
 }
 
 // openEventStream begins a watch or keep-alive stream. It makes the checks common to all calls (admit), takes one of
@@ -53,7 +53,7 @@ type eventStream struct {
 func (s *Server) openEventStream(m *method, call streamConn, refusal error) grpcserver.StreamHandler {
 	ctx := call.Context()
 	stream := &eventStream{s: s, m: m, call: call, start: time.Now(), requireLeader: wantsLeader(ctx)}
-	stream.returned.Store(s.turnsAway())
+	stream.duringFault = s.turnsAway()
 	defer stream.s.recoverPanic(stream.m.full)
 	m.counts.started.Add(1)
 	err := refusal
@@ -72,6 +72,9 @@ func (s *Server) openEventStream(m *method, call streamConn, refusal error) grpc
 		return refusedHandler{}
 	}
 	s.monitor.add(stream)
+	if stream.duringFault {
+		time.AfterFunc(admittedStay, func() { s.monitor.moveIfDue(stream) })
+	}
 	context.AfterFunc(ctx, func() { stream.finish(rpcerror.Status(ctx.Err())) })
 	return handler
 }
@@ -123,21 +126,23 @@ func (stream *eventStream) finish(err error) {
 
 // streamMonitor ends the event streams when the member stops, turns clients away, or its state is wrong or out of date.
 // It also ends those that require a leader when there has been none for a while. It has a goroutine only while there
-// are event streams.
+// are event streams, or waiters (see fulldisk.go).
 type streamMonitor struct {
 	s      *Server
 	fewer  chan struct{}             // there may be no calls left
 	moving atomic.Pointer[time.Time] // since when the member turns clients away; nil if it did not at the last moveStreams
 	mu     struct {
 		sync.Mutex
-		calls map[*eventStream]struct{}
-		busy  bool
+		calls   map[*eventStream]struct{}
+		waiters map[*waiter]struct{}
+		busy    bool
 	}
 }
 
 func newStreamMonitor(s *Server) *streamMonitor {
 	o := &streamMonitor{s: s, fewer: make(chan struct{}, 1)}
 	o.mu.calls = map[*eventStream]struct{}{}
+	o.mu.waiters = map[*waiter]struct{}{}
 	return o
 }
 
@@ -145,6 +150,11 @@ func (o *streamMonitor) add(a *eventStream) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.mu.calls[a] = struct{}{}
+	o.start()
+}
+
+// start starts the goroutine, unless it runs. The caller holds the lock.
+func (o *streamMonitor) start() {
 	if !o.mu.busy {
 		o.mu.busy = true
 		go o.run()
@@ -177,9 +187,8 @@ func (o *streamMonitor) run() {
 			changed = o.moveStreams()
 			if state, _ := o.s.o.Health(); state.Fault != health.DiskFull || !state.TurnsAway {
 				hadRoom = time.Now()
-			} else if time.Since(hadRoom) >= fullDiskSilence {
-				hadRoom = time.Now()
-				o.end(errStreamMoves, func(a *eventStream) bool { return a.m.callKind() == watchStream })
+			} else {
+				o.endForFullDisk(hadRoom)
 			}
 			if err := o.s.moved(); err != nil {
 				o.end(err, nil)
@@ -188,8 +197,10 @@ func (o *streamMonitor) run() {
 			}
 		case <-o.s.stopping:
 			o.end(rpctypes.ErrGRPCStopped, nil)
+			o.forgetWaiters()
 		case <-o.s.node.CorruptNotify():
 			o.end(rpctypes.ErrGRPCCorrupt, nil)
+			o.forgetWaiters()
 		}
 	}
 }
@@ -198,7 +209,7 @@ func (o *streamMonitor) run() {
 func (o *streamMonitor) stopIfIdle() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.mu.busy = len(o.mu.calls) > 0
+	o.mu.busy = len(o.mu.calls)+len(o.mu.waiters) > 0
 	return !o.mu.busy
 }
 

@@ -254,3 +254,5 @@ func timeout(t testing.TB) context.Context {
 func (f *fakeNode) AssuredTTLs(context.Context, []ident.LeaseID) ([]time.Duration, error) {
 	return nil, node.ErrNotLeader
 }
+
+func (f *fakeNode) TimePaused() bool { return false }

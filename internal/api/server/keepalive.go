@@ -1,163 +1,41 @@
 package server
 
 import (
-	"errors"
-	"io"
-	"sync"
+	"context"
+	"encoding/json"
+	"time"
 
 	"holdfast/internal/api/access"
 	"holdfast/internal/api/grpcserver"
+	"holdfast/internal/api/renewal"
 	"holdfast/internal/api/rpcerror"
+	"holdfast/internal/cluster/node"
+	"holdfast/internal/lib/clientkind"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
 )
 
-// maxKeepAlives limits the unanswered keep-alives of a stream. At the limit, the server stops reading the stream.
-const maxKeepAlives = 1024
-
-// keepAlives is the state of a stream of Lease.LeaseKeepAlive. An answer promises that the renewal
-// is in the log, except within lease.Grace, which a lease gets anyway. Answers come in the order of
-// the requests, except that neither a lease whose end is being applied nor a renewal that is late or was lost on
-// its way to the leader delays other answers. A lease that does not exist is answered with a TTL of 0,
-// and the stream continues. An interim response is extra, and promises only its own TTL.
-type keepAlives struct {
-	notify  func() // called when take may return something new; must not block
-	session bool   // the client gets interim responses: see interim.go
-	mu      struct {
-		sync.Mutex
-		unanswered int                 // requests that were read and whose answers take has not returned
-		answers    []keepAliveResponse // for the next call of take
-		endErr     error               // the error that ends the stream; nil if there is none
-		readDone   bool                // no more requests are read
-	}
-}
-
-// keepAliveResponse is the answer to a keep-alive.
-type keepAliveResponse struct {
-	id       ident.LeaseID
-	ttl      int64 // in seconds
-	revision ident.Revision
-}
-
-// maxIdleAnswers is the largest capacity for answers that an idle stream keeps.
-const maxIdleAnswers = 16
-
-// serve renews the lease of a LeaseKeepAliveRequest if the caller may do so, and queues the answer. The leader
-// answers at once for a lease that was renewed within lease.Grace (Fresh), because every lease gets that much extra
-// time. Other renewals are batched for the log. The error is a gRPC status, and means that nothing was done.
-func (k *keepAliveCall) serve(request []byte, f access.Freshness) error {
-	if k.isOver() {
-		return nil
-	}
-	id, _, err := command.DecodeLeaseKeepAlive(request)
-	if err != nil {
-		return rpcerror.Malformed(err)
-	}
-	if k.s.node.Auth().Snapshot().Enabled() {
-		if err := k.s.Access.AuthoriseRenewal(k.call.Context(), f, id); err != nil {
-			return rpcerror.Status(err)
-		}
-	}
-	k.mu.Lock()
-	k.mu.unanswered++
-	alone := k.mu.unanswered == 1 // with earlier requests open, this one must wait for their answers
-	k.mu.Unlock()
-	// If other members could have ended the lease meanwhile, the renewal has to go through the log.
-	if alone && k.s.node.Current() {
-		now, leading := k.s.node.ClusterTime()
-		if l, exists := k.s.node.Leases().Get(id); exists && leading && l.Fresh(now) {
-			k.answer(keepAliveResponse{id, l.TTL, k.s.node.KV().Revision()})
-			k.notify()
-			return nil
-		}
-	}
-	k.s.renewals.add(renewal{id: id, stream: &k.keepAlives})
-	return nil
-}
-
-// appendKeepAliveResponse appends the fields of a LeaseKeepAliveResponse after its header.
-func appendKeepAliveResponse(b []byte, a keepAliveResponse) []byte {
-	return command.AppendNumber(command.AppendNumber(b, fieldLeaseID, int64(a.id)), fieldTTL, a.ttl)
-}
-
-// full reports whether the stream has reached maxKeepAlives.
-func (k *keepAlives) full() bool {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	return k.mu.unanswered >= maxKeepAlives
-}
-
-// isOver reports whether no more requests are read.
-func (k *keepAlives) isOver() bool {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	return k.mu.readDone
-}
-
-// answer queues an answer for take. The caller must call notify afterwards.
-func (k *keepAlives) answer(a keepAliveResponse) {
-	k.mu.Lock()
-	k.mu.answers = append(k.mu.answers, a)
-	k.mu.Unlock()
-}
-
-// answerAgain sends a response in addition to the one that each request gets.
-func (k *keepAlives) answerAgain(a keepAliveResponse) {
-	k.mu.Lock()
-	k.mu.unanswered++
-	k.mu.answers = append(k.mu.answers, a)
-	k.mu.Unlock()
-	k.notify()
-}
-
-// fail ends the stream with err, because a renewal was not made or its outcome is unknown.
-func (k *keepAlives) fail(err error) {
-	k.mu.Lock()
-	k.mu.unanswered, k.mu.endErr, k.mu.readDone = 0, err, true
-	k.mu.Unlock()
-}
-
-// finish stops reading requests, because of err. Requests that were read before are answered first.
-func (k *keepAlives) finish(err error) {
-	if errors.Is(err, io.EOF) {
-		err = nil
-	}
-	k.mu.Lock()
-	if !k.mu.readDone {
-		k.mu.endErr, k.mu.readDone = err, true
-	}
-	k.mu.Unlock()
-	k.notify()
-}
-
-// take returns the answers to send, and whether the stream ends after them. It reuses the memory of
-// sent, which an earlier call returned.
-func (k *keepAlives) take(sent []keepAliveResponse) (answers []keepAliveResponse, over bool, err error) {
-	if cap(sent) > maxIdleAnswers {
-		sent = nil
-	}
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	answers, k.mu.answers = k.mu.answers, sent[:0]
-	k.mu.unanswered = max(k.mu.unanswered-len(answers), 0)
-	return answers, k.mu.readDone && k.mu.unanswered == 0, k.mu.endErr
-}
-
-// keepAliveCall is a stream of keep-alives. The goroutine that reads the connection adds each request to the renewals
-// of all streams. The goroutine that writes the connection encodes the answers.
+// keepAliveCall is a stream of Lease.LeaseKeepAlive. The goroutine that reads the connection authorises each request,
+// and passes it to package renewal. The goroutine that writes the connection encodes the responses.
 type keepAliveCall struct {
 	*eventStream
-	keepAlives
-	sent []keepAliveResponse // only Flush uses sent and head
-	head []byte
+	renewals *renewal.Stream
+	sent     []renewal.Response // only Flush uses sent and head
+	head     []byte
 }
 
 // openKeepAlive returns the stream handler of a call of Lease.LeaseKeepAlive.
 func (s *Server) openKeepAlive(a *eventStream) (grpcserver.StreamHandler, error) {
-	k := &keepAliveCall{eventStream: a}
-	k.notify, k.session = a.call.Ready, isSession(a.call.Context())
+	ctx := a.call.Context()
 	a.move = func() { a.finish(errStreamMoves) }
-	return k, nil
+	return &keepAliveCall{eventStream: a, renewals: s.Renewer.NewStream(ctx, isSession(ctx), a.call.Ready)}, nil
+}
+
+// isSession reports whether a stream is that of clientv3's KeepAlive, which obeys each TTL and does not count
+// responses. Other clients, and the callers of KeepAliveOnce, may take any response for a complete renewal.
+func isSession(ctx context.Context) bool {
+	_, ends := ctx.Deadline()
+	return !ends && wantsLeader(ctx) && clientkind.Of(ctx) == clientkind.Go
 }
 
 // Receive renews a lease. A refused request ends the stream, and requests after it are ignored. The
@@ -165,17 +43,109 @@ func (s *Server) openKeepAlive(a *eventStream) (grpcserver.StreamHandler, error)
 func (k *keepAliveCall) Receive(request []byte) {
 	defer k.s.recoverPanic(k.m.full)
 	k.received(request)
-	if k.waits() || k.serve(request, access.AsApplied) != nil {
+	if k.waits() || k.serve(request, false) != nil {
 		k.later(func() {
-			if err := k.serve(request, access.Current); err != nil {
-				k.keepAlives.finish(err)
+			if err := k.serve(request, true); err != nil {
+				k.renewals.Finish(err)
 			}
 		})
 	}
 }
 
+// serve renews the lease of a LeaseKeepAliveRequest if the caller may do so. The error is a gRPC status, and means that
+// nothing was done. A denial is certain only with mayWait.
+func (k *keepAliveCall) serve(request []byte, mayWait bool) error {
+	if k.renewals.Finished() {
+		return nil
+	}
+	id, _, err := command.DecodeLeaseKeepAlive(request)
+	if err != nil {
+		return rpcerror.Malformed(err)
+	}
+	if k.s.node.Auth().Snapshot().Enabled() {
+		err = k.s.Access.AuthoriseRenewal(k.call.Context(), access.AsApplied, id)
+	}
+	if err != nil && mayWait {
+		err = k.confirmDenial(id)
+	}
+	if err != nil {
+		return rpcerror.Status(err)
+	}
+	k.renewals.Renew(id)
+	return nil
+}
+
+// confirmDenial authorises a renewal that this member's users and tokens deny, because they may be out of date. A
+// healthy member catches up first. An unhealthy one cannot, so it asks the leader, or sends the client elsewhere.
+func (k *keepAliveCall) confirmDenial(id ident.LeaseID) error {
+	ctx := k.call.Context()
+	for {
+		state, changed := k.s.o.Health()
+		if state.MajorityElsewhere && k.s.leaderAllowsRenewal(ctx, id) {
+			return nil
+		}
+		if t := treatments[clientkind.Of(ctx)][keepAliveStream]; state.TurnsAway && t.moves {
+			time.Sleep(t.wait) // KeepAliveOnce returns without a pause
+			return errStreamMoves
+		}
+		sameHealth, cancel := untilClosed(ctx, changed)
+		err := k.s.Access.AuthoriseRenewal(sameHealth, access.Current, id)
+		interrupted := sameHealth.Err() != nil && ctx.Err() == nil
+		cancel()
+		if err == nil || !interrupted {
+			return err
+		}
+	}
+}
+
+// untilClosed returns a context that also ends when a channel is closed.
+func untilClosed(ctx context.Context, closed <-chan struct{}) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(ctx)
+	go func() {
+		select {
+		case <-closed:
+			cancel()
+		case <-ctx.Done():
+		}
+	}()
+	return ctx, cancel
+}
+
+// mayRenewRequest is the request of node.CallMayRenew, in JSON.
+type mayRenewRequest struct {
+	Token command.TokenID // the hash that the log has too, so the token itself stays at this member
+	ID    ident.LeaseID
+}
+
+// mayRenewTimeout limits that call, so that the client has time to try another member.
+const mayRenewTimeout = time.Second
+
+// leaderAllowsRenewal reports whether the leader knows the caller's token, and lets it renew a lease. To send the
+// client away is not enough: clientv3 uses its endpoints in turn, so with two of them each login succeeds at the
+// healthy member, and each stream after it comes here.
+func (s *Server) leaderAllowsRenewal(ctx context.Context, id ident.LeaseID) bool {
+	token, ok := s.Access.SimpleTokenOf(ctx)
+	if !ok || s.o.CallPeer == nil {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, mayRenewTimeout)
+	defer cancel()
+	request, _ := json.Marshal(mayRenewRequest{token, id}) // it has only numbers
+	_, err := s.o.CallPeer(ctx, s.node.Status().Leader, node.CallMayRenew, request)
+	return err == nil
+}
+
+// MayRenewForPeer is the node.CallHandler of node.CallMayRenew. Its response is empty, and a denial is an error.
+func (s *Server) MayRenewForPeer(ctx context.Context, _ string, request []byte) ([]byte, error) {
+	var r mayRenewRequest
+	if err := json.Unmarshal(request, &r); err != nil {
+		return nil, err
+	}
+	return nil, s.Access.AuthoriseRenewalByToken(ctx, r.Token, r.ID)
+}
+
 // End ends the stream after all its requests are answered.
-func (k *keepAliveCall) End(why error) { k.later(func() { k.keepAlives.finish(why) }) }
+func (k *keepAliveCall) End(why error) { k.later(func() { k.renewals.Finish(why) }) }
 
 // Flush sends the queued keep-alive responses. It then ends the stream if that is due, or else lets the client send
 // more requests, unless too many are unanswered.
@@ -183,17 +153,19 @@ func (k *keepAliveCall) Flush() {
 	defer k.s.recoverPanic(k.m.full)
 	var over bool
 	var err error
-	k.sent, over, err = k.take(k.sent)
+	k.sent, over, err = k.renewals.Take(k.sent)
 	term := uint64(k.s.node.Status().Term)
-	for _, a := range k.sent {
-		k.head = appendKeepAliveResponse(k.s.header.append(k.head[:0], int64(a.revision), term), a)
+	for _, r := range k.sent {
+		k.head = k.s.header.append(k.head[:0], int64(r.Revision), term)
+		k.head = command.AppendNumber(k.head, fieldLeaseID, int64(r.ID))
+		k.head = command.AppendNumber(k.head, fieldTTL, r.TTL)
 		k.send(k.head)
 	}
 	if over {
-		k.eventStream.finish(err)
+		k.finish(err)
 		return
 	}
-	if !k.full() { // otherwise Flush does it after the next answers
+	if !k.renewals.Full() { // otherwise Flush does it after the next responses
 		k.grantCredit()
 	}
 }

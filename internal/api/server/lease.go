@@ -45,9 +45,9 @@ func (s *Server) leaseGrant(ctx context.Context, request []byte) (*answer, error
 	}
 }
 
-// grantAnswer returns the response to a successful grant that began at the given time. It may wait: see late.go.
+// grantAnswer returns the response to a successful grant that began at the given time. It may wait.
 func (s *Server) grantAnswer(ctx context.Context, reply machine.Reply, began time.Time) (*answer, error) {
-	err := s.renewals.afterGrant(ctx, reply.Body, time.Since(began))
+	err := s.Renewer.AfterGrant(ctx, reply.Body, time.Since(began))
 	return s.newAnswer(int64(reply.Revision), reply.Body), err
 }
 

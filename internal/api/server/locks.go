@@ -22,15 +22,28 @@ func registerLocks(s *Server) {
 			return s.newAnswer(r.Revision, r.Body), nil
 		}
 	}
+	waiting := func(h rawHandler) rawHandler {
+		return func(ctx context.Context, request []byte) (a *answer, err error) {
+			err = s.monitor.whileDiskHasRoom(ctx, func(ctx context.Context) (err error) {
+				a, err = h(ctx, request)
+				return err
+			})
+			return a, err
+		}
+	}
+	lock, campaign := waiting(withHeader(l.Lock)), waiting(withHeader(l.Campaign))
 	observe := func(stream grpc.ServerStream, request []byte) error {
-		return l.Observe(stream.Context(), request, func(r *locks.Response) error { return stream.SendMsg(s.newAnswer(r.Revision, r.Body)) })
+		send := func(r *locks.Response) error { return stream.SendMsg(s.newAnswer(r.Revision, r.Body)) }
+		return s.monitor.whileDiskHasRoom(stream.Context(), func(ctx context.Context) error {
+			return l.Observe(ctx, request, send)
+		})
 	}
 	s.register(&locks.LockDesc, nil, rules{
-		"Lock":   {policy: access.ByRequest, audited: true, waits: true, state: true, unary: withHeader(l.Lock)},
+		"Lock":   {policy: access.ByRequest, audited: true, waits: true, state: true, unary: lock},
 		"Unlock": {policy: access.ByRequest, audited: true, state: true, unary: withHeader(l.Unlock)},
 	})
 	s.register(&locks.ElectionDesc, nil, rules{
-		"Campaign": {policy: access.ByRequest, audited: true, waits: true, state: true, unary: withHeader(l.Campaign)},
+		"Campaign": {policy: access.ByRequest, audited: true, waits: true, state: true, unary: campaign},
 		"Proclaim": {policy: access.ByRequest, audited: true, state: true, unary: withHeader(l.Proclaim)},
 		"Leader":   {policy: access.ByRequest, state: true, unary: withHeader(l.Leader)},
 		"Observe":  {policy: access.ByRequest, state: true, stream: observe},

@@ -11,7 +11,8 @@ import (
 )
 
 // refusedCalls recognizes a call that returns after a refusal. Nothing else tells a client with one endpoint from one
-// that has other members to go to. If two calls are taken for one, the second only waits longer, as it would in etcd.
+// that has other members to go to. Successive calls can be taken for one. That costs a unary call a second at most, and
+// a stream admittedStay.
 type refusedCalls struct {
 	mu    sync.Mutex
 	calls map[uint16]refusedCall // by a short hash, which limits their number

@@ -11,7 +11,10 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
+	"holdfast/internal/api/renewal"
+	"holdfast/internal/cluster/node"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/machine"
@@ -53,18 +56,18 @@ func testKeepAlivesAreHeldUp(t *testing.T) {
 	most := 0
 	for range 15 {
 		time.Sleep(10 * time.Millisecond)
-		s.renewals.mu.Lock()
-		most = max(most, len(s.renewals.mu.waiting))
-		s.renewals.mu.Unlock()
+		most = max(most, s.Renewer.Waiting())
 	}
 	const window = 65535 / 7 // requests that a client may send before the server reads any
-	if bound := streams * (maxKeepAlives + window); most > bound {
+	if bound := streams * (renewal.MaxUnanswered + window); most > bound {
 		t.Errorf("%d keep-alives wait, and %d are the most that should", most, bound)
 	}
 }
 
 // Consecutive keep-alives of one lease are one renewal, and each is answered.
-func TestRepeatedKeepAlives(t *testing.T) {
+func TestRepeatedKeepAlives(t *testing.T) { memnet.Virtual(t, testRepeatedKeepAlives) }
+
+func testRepeatedKeepAlives(t *testing.T) {
 	f := newFakeNode(t)
 	var renewed [][]byte
 	f.propose = func(_ context.Context, c command.Command) (machine.Reply, error) {
@@ -74,30 +77,67 @@ func TestRepeatedKeepAlives(t *testing.T) {
 			ttls = append(ttls, 10*byte(id))
 		}
 		renewed = append(renewed, ttls)
+		time.Sleep(10 * time.Millisecond)
 		return machine.Reply{Revision: 2, Body: ttls}, nil
 	}
-	k := &keepAlives{notify: func() {}}
-	var list []renewal
-	for _, id := range []byte{1, 1, 2, 2, 2, 1, 3} {
-		list = append(list, renewal{id: ident.LeaseID(id), stream: k})
+	stream := New(f, Options{}).Renewer.NewStream(t.Context(), false, func() {})
+	ids := []ident.LeaseID{4, 1, 1, 2, 2, 2, 1, 3}
+	for _, id := range ids {
+		stream.Renew(id)
+		time.Sleep(time.Millisecond) // all but the first arrive during the first command
 	}
-	r := &renewals{s: New(f, Options{})}
-	n := batchLength(list, 2)
-	<-r.propose(list[:n]).done
-	<-r.propose(list[n:]).done
-	if len(renewed) != 2 || string(renewed[0]) != "\x0a\x14" || string(renewed[1]) != "\x0a\x1e" {
+	time.Sleep(time.Second)
+	responses, _, _ := stream.Take(nil)
+	if len(responses) != len(ids) {
+		t.Fatalf("%d of %d are answered", len(responses), len(ids))
+	}
+	if len(renewed) != 2 || !bytes.Equal(renewed[1], []byte{10, 20, 10, 30}) {
 		t.Errorf("renewed are %v", renewed)
 	}
-	answers, _, _ := k.take(nil)
-	if len(answers) != len(list) {
-		t.Fatalf("%d of %d are answered", len(answers), len(list))
-	}
-	for i, a := range answers {
-		if a.id != list[i].id || a.ttl != 10*int64(a.id) {
-			t.Errorf("answer %d is %+v", i, a)
+	for i, r := range responses {
+		if r.ID != ids[i] || r.TTL != 10*int64(r.ID) {
+			t.Errorf("response %d is %+v", i, r)
 		}
 	}
 }
+
+// A keep-alive that keeps timing out is given up when its client leaves, or when the cluster time has run for a minute
+// (renewal.L3).
+func TestRetriesOfKeepAlivesEnd(t *testing.T) {
+	memnet.Virtual(t, func(t *testing.T) {
+		f := &timedNode{fakeNode: newFakeNode(t)}
+		f.propose = func(context.Context, command.Command) (machine.Reply, error) {
+			return machine.Reply{}, node.ErrTimeout
+		}
+		renewer := New(f, Options{}).Renewer
+		expect := func(when string, want int) {
+			time.Sleep(2 * time.Minute)
+			if got := renewer.Waiting(); got != want {
+				t.Errorf("%s, %d keep-alives wait; want %d", when, got, want)
+			}
+		}
+		ctx, leave := context.WithCancel(t.Context())
+		renewer.NewStream(ctx, false, func() {}).Renew(1)
+		stays := renewer.NewStream(t.Context(), false, func() {})
+		stays.Renew(2)
+		expect("while the cluster time stands still", 2)
+		leave()
+		expect("after one client has left", 1)
+		f.elapsed.Store(uint64(time.Minute))
+		expect("after a minute of cluster time", 0)
+		if _, over, err := stays.Take(nil); !over || !errors.Is(err, rpctypes.ErrGRPCTimeout) {
+			t.Errorf("the stream has ended (%v) with %v", over, err)
+		}
+	})
+}
+
+// timedNode has the cluster time that a test sets.
+type timedNode struct {
+	*fakeNode
+	elapsed atomic.Uint64
+}
+
+func (n *timedNode) ClusterTime() (uint64, bool) { return n.elapsed.Load(), true }
 
 // A lease whose end is being applied delays neither the other leases of its command nor those of its stream.
 func TestUndecidedRenewal(t *testing.T) {

@@ -46,6 +46,7 @@ import (
 	"holdfast/internal/api/access"
 	"holdfast/internal/api/grpcserver"
 	"holdfast/internal/api/ports"
+	"holdfast/internal/api/renewal"
 	"holdfast/internal/api/requestmem"
 	"holdfast/internal/cluster/health"
 	"holdfast/internal/cluster/integrity"
@@ -64,6 +65,7 @@ import (
 // Node is the member as the server sees it. All methods may be called from any goroutine.
 type Node interface {
 	access.Node
+	renewal.Node
 	ClusterID() ident.ClusterID
 	MemberID() ident.MemberID
 	// Health returns the member's health for /readyz and /livez. Options.Health decides whether clients are turned away.
@@ -85,8 +87,6 @@ type Node interface {
 	// LeaseDeadline returns the deadline of an existing lease, including renewals that were answered and
 	// are not applied yet.
 	LeaseDeadline(lease.Lease) uint64
-	// AssuredTTLs returns how long leases cannot expire, even if uncommitted renewals are lost. Only a leader knows that.
-	AssuredTTLs(ctx context.Context, ids []ident.LeaseID) ([]time.Duration, error)
 	// Watch returns the hub of watchers.
 	Watch() *watch.Hub
 	// ProposeAsync is Propose for a caller that does not block. The reply goes to caller, perhaps
@@ -134,8 +134,9 @@ type Integrity interface {
 
 // Server serves the API of one member. All methods may be called from any goroutine.
 type Server struct {
-	Ports  *ports.Set      // serves the connections
-	Access *access.Control // identifies and authorises the callers
+	Ports   *ports.Set       // serves the connections
+	Access  *access.Control  // identifies and authorises the callers
+	Renewer *renewal.Renewer // renews leases
 
 	node   Node
 	front  Front // node as a Front, or nil
@@ -148,7 +149,6 @@ type Server struct {
 	large  largeAnswers
 
 	refused       refusedCalls
-	renewals      renewals
 	monitor       *streamMonitor
 	requestMemory *requestmem.Budget   // the memory for requests
 	registry      *prometheus.Registry // o.Metrics, and the server's own series, which are too many for activity to gather
@@ -192,7 +192,11 @@ func New(n Node, o Options) *Server {
 	})
 	s.grpcHealth.moved = s.moved
 	s.requestMemory = requestmem.NewBudget(max(o.Settings.MaxPendingBytes, minRequests*int64(o.Settings.MaxRequestBytes+ports.OverheadBytes)))
-	s.renewals.s = s
+	s.Renewer = renewal.New(n, renewal.Options{
+		CallPeer:    o.CallPeer,
+		RelayFailed: func() { s.monitor.moveStreams() },
+		Panicked:    func(cause any) { s.stopAfterPanic(pb.Lease_LeaseKeepAlive_FullMethodName, cause) },
+	})
 	s.large = largeAnswers{s: s, work: o.Writers.Work(lazyThrottle), open: map[*lazyBody]struct{}{}}
 	s.large.limiter = newBudgetLimiter(n.KV(), "large answers", lazyBytes, minLazyAnswers)
 	s.backups = newBudgetLimiter(n.KV(), "backups", transferBytes, minTransfers)

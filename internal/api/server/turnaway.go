@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"holdfast/internal/api/access"
+	"holdfast/internal/api/grpcserver"
 	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/cluster/health"
 	"holdfast/internal/lib/clientkind"
@@ -33,11 +34,11 @@ const (
 type treatment struct {
 	wait    time.Duration // a new call waits at least so long for the end of the fault, and is then refused
 	backoff bool          // it waits longer each time that it returns, because the client has a limited number of attempts
-	giveUp  time.Duration // a call that has returned for so long has no other member, and is admitted; 0 means never
+	giveUp  time.Duration // a call that has returned for so long is admitted for admittedStay; 0 means never
 	moves   bool          // an open stream is ended
 	quiet   time.Duration // but not before this age of the fault, if one of its watches would resume at an old revision
-	// None of this applies while other members renew the leases (see relay.go), and an open stream waits so long to
-	// learn whether they do. 0 means that relays change nothing.
+	// None of this applies while other members renew the leases (see package renewal), and an open stream waits so long
+	// to learn whether they do. 0 means that relays change nothing.
 	relay time.Duration
 }
 
@@ -53,16 +54,12 @@ var treatments = map[clientkind.Kind]map[callKind]treatment{
 	clientkind.Own:     {unaryCall: {}, watchStream: {moves: true, quiet: shortFault}, keepAliveStream: {moves: true}},
 }
 
-// resumedWatch is for the watches of clientv3. One that stayed away for the whole fault could miss a compaction.
+// resumedWatch is for the watches of clientv3. Its Watch blocks until a member has created the watcher.
 var resumedWatch = treatment{wait: 25 * time.Millisecond, giveUp: 500 * time.Millisecond, moves: true, quiet: shortFault}
 
-// fullDiskWait is how long the call of any other client waits for room, instead of failing at once as if the whole
-// cluster had none. It is etcd's default timeout of a request.
-const fullDiskWait = 7 * time.Second
-
-// fullDiskSilence is how long a watch of any client may pause because the disk is full. That fault can last for hours,
-// and etcd would have ended the watch by exiting.
-const fullDiskSilence = time.Minute
+// admittedStay is how long a stream that was admitted during a fault stays before it moves like any other. That its
+// client has no other member is only a guess, so this is the cost of a wrong one.
+const admittedStay = 500 * time.Millisecond
 
 // shortFault is how long a short fault lasts after the member has noticed it.
 const shortFault = 2 * time.Second
@@ -142,11 +139,15 @@ func (s *Server) refuseRead(ctx context.Context) error { return s.turnAway(ctx, 
 // treatmentOf returns how a member in this state treats a call, and false if it does so as etcd does.
 func (s *Server) treatmentOf(client clientkind.Kind, kind callKind, state health.State) (t treatment, departs bool) {
 	t, departs = treatments[client][kind]
-	if !state.TurnsAway || t.relay > 0 && s.renewals.relays(state) {
+	if !state.TurnsAway || t.relay > 0 && s.Renewer.Relays(state) {
 		return treatment{}, false
 	}
 	if !departs && kind == unaryCall && state.Fault == health.DiskFull {
 		return treatment{wait: fullDiskWait}, true
+	}
+	if state.Fault == health.DiskFull {
+		// etcd would have exited, so no client counts on waiting here. A backoff would only slow those that poll.
+		t.backoff = false
 	}
 	return t, departs
 }
@@ -176,6 +177,11 @@ func (s *Server) turnAway(ctx context.Context, kind callKind, request []byte) er
 			if access.IsLocal(ctx) { // the console and Patroni need no special text
 				return status.Errorf(codes.Unavailable, "etcdserver: this member is unhealthy: %s; nothing was done, so try another member", state.Reason())
 			}
+			if t == resumedWatch && s.Access.Authenticating() {
+				// clientv3 logs in before each attempt and uses its endpoints in turn. With two of them, each attempt
+				// would come here. After this refusal, gRPC itself tries the next endpoint, without a login.
+				grpcserver.RefuseStream(ctx)
+			}
 			return errTryAnother
 		}
 	}
@@ -199,8 +205,8 @@ func (s *Server) waitsForElection(ctx context.Context, m *method) bool {
 	return s.o.Settings.TurnClientsAway && treatments[clientkind.Of(ctx)][kind].moves && !s.longLeaderless()
 }
 
-// moveStreams ends the streams whose clients open them elsewhere, if the member turns clients away. Those that have
-// returned during this fault stay. The result is closed when the member's health changes.
+// moveStreams ends the streams whose clients open them elsewhere, if the member turns clients away. The result is
+// closed when the member's health changes.
 func (o *streamMonitor) moveStreams() <-chan struct{} {
 	state, changed := o.s.o.Health()
 	if !state.TurnsAway && o.moving.Swap(nil) == nil {
@@ -211,15 +217,20 @@ func (o *streamMonitor) moveStreams() <-chan struct{} {
 		time.AfterFunc(shortFault, func() { o.moveStreams() }) // for quiet watches: see watchCall.leave
 	}
 	for _, a := range o.open() {
-		t, _ := o.s.treatmentOf(clientkind.Of(a.call.Context()), a.m.callKind(), state)
-		mayRelay := state.MajorityElsewhere && o.faultAge() < t.relay
-		if !state.TurnsAway {
-			a.returned.Store(false)
-		} else if t.moves && (t.giveUp == 0 || !a.returned.Load()) && !mayRelay {
-			a.move()
-		}
+		o.moveIfDue(a)
 	}
 	return changed
+}
+
+// moveIfDue ends a stream if its treatment says so now.
+func (o *streamMonitor) moveIfDue(a *eventStream) {
+	state, _ := o.s.o.Health()
+	t, _ := o.s.treatmentOf(clientkind.Of(a.call.Context()), a.m.callKind(), state)
+	mayRelay := state.MajorityElsewhere && o.faultAge() < t.relay
+	justAdmitted := a.duringFault && time.Since(a.start) < admittedStay
+	if t.moves && !mayRelay && !justAdmitted {
+		a.move()
+	}
 }
 
 // faultAge returns for how long the member has been turning clients away.

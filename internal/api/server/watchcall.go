@@ -37,6 +37,8 @@ type watchCall struct {
 	huge     watch.Response // its Pieces are not sent yet; only Flush uses it
 	left     int            // their bytes that belong to the message which has begun
 	moving   atomic.Bool    // Flush should call leave
+
+	authorised atomic.Bool // a watcher was allowed, so this member has known the caller
 }
 
 // openWatch returns the stream handler of a call of Watch.Watch, and starts the timer of its progress notifications.
@@ -236,19 +238,38 @@ func (w *watchCall) createWatch(f access.Freshness, r *pb.WatchCreateRequest) er
 			q.NoDelete = true
 		}
 	}
+	if f != access.AsApplied && w.cannotJudgeToken() {
+		return errStreamMoves
+	}
 	switch err := w.s.authoriseWatch(ctx, f, q.Interval); {
 	case err == nil:
+		w.authorised.Store(true)
 		w.stream.Watch(q)
 	case f == access.AsApplied:
 		return err
-	case errors.Is(err, rpctypes.ErrGRPCInvalidAuthToken) && w.returned.Load() && treatments[clientkind.Of(ctx)][watchStream].moves:
-		// The client may have logged in elsewhere after this member fell behind. A rejection would end its watch for good.
-		return errStreamMoves
 	default:
 		w.s.auditRefusal(ctx, &method{name: "Watch"}, err, nil, r)
 		w.stream.Reject(err.Error())
 	}
 	return nil
+}
+
+// tokenWait is how long a new watch stream waits for its member to learn of its token.
+const tokenWait = time.Second
+
+// cannotJudgeToken reports whether the stream should move, because its client may have logged in elsewhere after this
+// member fell behind. A rejection would end its watch for good. The member need not have noticed its fault yet.
+func (w *watchCall) cannotJudgeToken() bool {
+	ctx := w.call.Context()
+	if w.authorised.Load() || !treatments[clientkind.Of(ctx)][watchStream].moves {
+		return false
+	}
+	if _, err := w.s.Access.Identify(ctx); !errors.Is(err, auth.ErrInvalidToken) {
+		return false
+	}
+	soon, cancel := context.WithTimeout(ctx, tokenWait)
+	defer cancel()
+	return w.s.Access.ReadOwnIndex(soon) != nil
 }
 
 // authoriseWatch checks whether the caller may watch iv. Its error has the text that clients expect.

@@ -1,4 +1,4 @@
-package server
+package renewal
 
 import (
 	"context"
@@ -18,8 +18,8 @@ import (
 // command, a stalled disk or a slow link can put seconds between the two. So the member renews the lease once more
 // when its response is late. That renewal is in the log, so it holds under every later leader.
 
-// promptResponse is the longest delay of a response that needs no further renewal.
-const promptResponse = time.Duration(lease.Grace)
+// PromptResponse is the longest delay of a response that needs no further renewal.
+const PromptResponse = time.Duration(lease.Grace)
 
 // maxLateTries limits the renewals that one response waits for, so that a cluster that is always slow still responds.
 const maxLateTries = 2
@@ -29,9 +29,9 @@ const maxLateTries = 2
 // its lease up when they stay away.
 func tooLate(took time.Duration, ttl int64) bool { return took.Seconds() > float64(ttl)*2/3 }
 
-// afterGrant returns when the response to a grant that took so long may be sent. The error is a gRPC status.
-func (r *renewals) afterGrant(ctx context.Context, response []byte, took time.Duration) error {
-	if took <= promptResponse {
+// AfterGrant returns when the response to a grant that took so long may be sent. The error is a gRPC status.
+func (r *Renewer) AfterGrant(ctx context.Context, response []byte, took time.Duration) error {
+	if took <= PromptResponse {
 		return nil
 	}
 	var granted pb.LeaseGrantResponse
@@ -40,20 +40,20 @@ func (r *renewals) afterGrant(ctx context.Context, response []byte, took time.Du
 	}
 	id := ident.LeaseID(granted.ID)
 	if !tooLate(took, granted.TTL) {
-		r.add(renewal{id: id})
+		r.add(request{holder: holder{id: id}})
 		return nil
 	}
 	renewed := make(chan struct{}, 1)
-	k := &keepAlives{notify: func() { wakeup.Signal(renewed) }}
-	r.add(renewal{id: id, stream: k, tries: 1})
+	stream := r.NewStream(ctx, false, func() { wakeup.Signal(renewed) })
+	r.add(request{holder: holder{id, stream}, lateTries: 1})
 	for {
 		select {
 		case <-renewed:
 		case <-ctx.Done():
 			return rpcerror.ProposalFailed(ctx.Err())
 		}
-		switch answers, _, err := k.take(nil); {
-		case len(answers) > 0 && answers[0].ttl == 0: // the lease has expired before its client learned of it
+		switch answers, _, err := stream.Take(nil); {
+		case len(answers) > 0 && answers[0].TTL == 0: // the lease has expired before its client learned of it
 			return rpcerror.ProposalFailed(node.ErrTimeout)
 		case len(answers) > 0 || err != nil:
 			return err
