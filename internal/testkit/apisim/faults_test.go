@@ -5,22 +5,25 @@ import (
 	"slices"
 	"sync/atomic"
 	"time"
+
+	"holdfast/internal/testkit/membertest"
 )
 
 // faults is what members and clients know of the faults.
 type faults struct {
-	applyAt [3]atomic.Int64 // the time until which each member applies nothing, in Unix nanoseconds
-	phase   atomic.Int64    // odd during a fault that can keep a member's commands out of the log
+	applyAt [maxMembers]atomic.Int64 // the time until which each member applies nothing, in Unix nanoseconds
+	phase   atomic.Int64             // odd during a fault that can keep a member's commands out of the log
 }
 
 // injectFaults causes one fault after another, and returns when the last has ended.
 func (r *run) injectFaults(c *client) {
 	for time.Sleep(time.Second); time.Since(r.began) < faultTime; time.Sleep(c.between(0, 1500)) {
-		m, length := r.Members[c.IntN(3)], c.between(300, 4000)
+		m, length := r.Members[c.IntN(len(r.Members))], c.between(300, 4000)
+		leader := r.Leader()
 		if c.IntN(4) == 0 {
-			m = r.Leader()
+			m = leader
 		}
-		other := r.Others(m)[c.IntN(2)]
+		other := c.pick(r.Others(m))
 		stallApplier := func(i int) { r.faults.applyAt[i].Store(time.Now().Add(length).UnixNano()) }
 		all := []struct {
 			name  string
@@ -39,9 +42,29 @@ func (r *run) injectFaults(c *client) {
 				time.AfterFunc(length/2, func() { r.Net.Reset(m.Host, other.Host); r.Net.Reset(other.Host, m.Host) })
 			}},
 			{"stalled disk", m.StallDisk},
-			{"stalled disk, with " + other.Name, func() { m.StallDisk(); other.StallDisk() }},
+			{"stalled majority", c.stallMajority},
+			{"stalled majority, then a handover", func() {
+				c.stallMajority()
+				time.Sleep(c.between(500, 4000))
+				c.handOver(leader)
+			}},
+			{"stalled majority, then the leader is killed", func() {
+				c.stallMajority()
+				time.Sleep(c.between(500, 4000))
+				leader.Kill()
+			}},
+			{"stalled majority, then the leader is cut off", func() {
+				c.stallMajority()
+				time.Sleep(c.between(500, 4000))
+				r.Isolate(leader)
+				r.resumeDisks()
+			}},
 			{"stalled applier", func() { stallApplier(slices.Index(r.Members, m)) }},
-			{"long command", func() { stallApplier(0); stallApplier(1); stallApplier(2) }},
+			{"long command", func() {
+				for i := range r.Members {
+					stallApplier(i)
+				}
+			}},
 			{"killed", m.Kill},
 			{"stopped", m.Stop},
 		}
@@ -52,22 +75,40 @@ func (r *run) injectFaults(c *client) {
 		time.Sleep(length)
 		r.faults.phase.Add(1)
 		r.Net.HealAll()
-		m.ResumeDisk()
-		other.ResumeDisk()
-		if m.Member == nil {
-			r.Start(m)
+		r.resumeDisks()
+		for _, each := range r.Members {
+			if each.Member == nil {
+				r.Start(each)
+			}
 		}
 		if c.IntN(2) == 0 {
 			time.Sleep(c.between(0, 100))
-			r.handOver(c.IntN(2))
+			c.handOver(r.Leader())
 		}
 	}
 }
 
-// handOver asks the leader to make one of its two followers lead.
-func (r *run) handOver(follower int) {
-	leader := r.Leader()
-	to := r.Others(leader)[follower]
+func (c *client) pick(members []*membertest.Member) *membertest.Member {
+	return members[c.IntN(len(members))]
+}
+
+// stallMajority stalls the disks of so many voters that nothing commits.
+func (c *client) stallMajority() {
+	n := len(c.voters)
+	for _, i := range c.Perm(n)[c.IntN(n/2+1):] {
+		c.voters[i].StallDisk()
+	}
+}
+
+func (r *run) resumeDisks() {
+	for _, m := range r.Members {
+		m.ResumeDisk()
+	}
+}
+
+// handOver asks the leader to make another member lead.
+func (c *client) handOver(leader *membertest.Member) {
+	r, to := c.run, c.pick(c.Others(leader))
 	ctx, cancel := context.WithTimeout(r.root, time.Second)
 	defer cancel()
 	r.T.Logf("%v: %s hands over to %s", time.Since(r.began), leader.Name, to.Name)

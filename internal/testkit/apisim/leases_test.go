@@ -46,14 +46,29 @@ func (c *client) holdLeases() {
 				promised = until
 			}
 		}
-		time.Sleep(time.Until(promised) - 20*time.Millisecond)
-		c.atAll(c.root, 20*time.Millisecond, func(ctx context.Context, conn *grpc.ClientConn) {
-			if r, err := pb.NewLeaseClient(conn).LeaseTimeToLive(ctx, &pb.LeaseTimeToLiveRequest{ID: id}); err == nil {
-				if c.checks.Store("lease", true); r.TTL < 0 {
-					ended()
-				}
-			}
-		})
+		c.checkLivesUntil(id, promised)
+	}
+}
+
+// checkLivesUntil asks all members for a lease just before it may end (A3).
+func (c *client) checkLivesUntil(id int64, promised time.Time) {
+	time.Sleep(time.Until(promised) - 20*time.Millisecond)
+	c.atAll(c.root, 20*time.Millisecond, func(ctx context.Context, conn *grpc.ClientConn) {
+		if r, err := pb.NewLeaseClient(conn).LeaseTimeToLive(ctx, &pb.LeaseTimeToLiveRequest{ID: id}); err == nil {
+			early := time.Until(promised)
+			c.check("lease", r.TTL >= 0 || early <= 0, "A3: lease %x has ended %v early", id, early)
+		}
+	})
+}
+
+// checkLeasesEnd checks that no member has a short lease once its TTL has passed without faults or clients (A6).
+func (r *run) checkLeasesEnd() {
+	time.Sleep(sessionTTL + time.Second)
+	for _, m := range r.Members {
+		for _, l := range m.Node().Leases().All() {
+			short := time.Duration(l.TTL)*time.Second <= sessionTTL
+			r.check("end", !short, "A6: %s still has the abandoned lease %x", m.Name, int64(l.ID))
+		}
 	}
 }
 
@@ -68,11 +83,16 @@ func (c *client) extend(do func(context.Context, pb.LeaseClient) (ttl int64, err
 	if err != nil || ttl == 0 {
 		return time.Time{}
 	}
+	return c.ttlCountsFrom(from).Add(time.Duration(ttl) * time.Second)
+}
+
+// ttlCountsFrom returns the time of a response that has just arrived, or that of its request if a fault is near.
+func (c *client) ttlCountsFrom(requested time.Time) time.Time {
 	responded, phase := time.Now().Add(-transit), c.faults.phase.Load()
 	if time.Sleep(calmTime); phase%2 == 0 && phase == c.faults.phase.Load() {
-		from = responded
+		return responded
 	}
-	return from.Add(time.Duration(ttl) * time.Second)
+	return requested
 }
 
 // keepAlive renews a lease once, and closes its side of the stream before the response.

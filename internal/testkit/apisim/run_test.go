@@ -33,7 +33,7 @@ const (
 	finishLimit = 30 * time.Second // after that, until the clients must have finished
 )
 
-// TestSeeds checks A1 to A5.
+// TestSeeds checks A1 to A7.
 func TestSeeds(t *testing.T) {
 	count := *seeds
 	if testing.Short() {
@@ -56,7 +56,8 @@ type run struct {
 	*membertest.Cluster
 	seed    uint64
 	dir     string
-	conns   []*grpc.ClientConn // one for each member
+	voters  []*membertest.Member
+	conns   []*grpc.ClientConn // one for each voter
 	root    context.Context    // has root's token, and ends when the clients must have finished
 	began   time.Time
 	over    atomic.Bool // the clients should finish
@@ -66,8 +67,25 @@ type run struct {
 	checks  sync.Map // the kinds of checks that were made
 }
 
+var memberFlags = []string{
+	"--max-txn-ops=1000", "--min-free-bytes=1MiB", "--heartbeat-interval=100", "--election-timeout=1000",
+}
+
+// maxMembers is five voters and a learner.
+const maxMembers = 6
+
 func newRun(t *testing.T, seed uint64) *run {
-	r := &run{Cluster: membertest.NewCluster(t, 3, "--max-txn-ops=1000", "--min-free-bytes=1MiB", "--heartbeat-interval=100", "--election-timeout=1000"), seed: seed, dir: quickDir(t)}
+	size := 3
+	if seed%4 == 0 {
+		size = 5
+	}
+	r := &run{Cluster: membertest.NewCluster(t, size, memberFlags...), seed: seed, dir: quickDir(t)}
+	r.voters = r.Others()
+	if seed%5 == 0 {
+		learner := r.Add("learner")
+		joins := []string{membertest.InitialCluster(r.Members...), "--initial-cluster-state=existing"}
+		r.Configure(learner, append(joins, memberFlags...)...)
+	}
 	for i, m := range r.Members {
 		// Snapshots need real files. Package membertest can stall any file system but vfs.Default.
 		m.FS, m.Config.DataDir = errorfs.Wrap(vfs.Default, errorfs.Any()), filepath.Join(r.dir, m.Name)
@@ -83,7 +101,15 @@ func newRun(t *testing.T, seed uint64) *run {
 		t.Cleanup(func() { _ = conn.Close(); m.End() })
 		r.conns = append(r.conns, conn)
 	}
-	r.Start(r.Members...)
+	r.conns = r.conns[:size] // a learner refuses most calls
+	r.Start(r.voters...)
+	for _, learner := range r.Others(r.voters...) {
+		r.Eventually("add the learner", func(ctx context.Context) error {
+			add := &pb.MemberAddRequest{PeerURLs: []string{"http://" + learner.PeerAddress}, IsLearner: true}
+			return errorOf(pb.NewClusterClient(r.conns[0]).MemberAdd(ctx, add))
+		})
+		r.Start(learner)
+	}
 	r.Leader()
 	return r
 }
@@ -101,6 +127,8 @@ func quickDir(t *testing.T) string {
 func (r *run) execute() {
 	root, cancel := context.WithCancel(r.enableAuth())
 	r.root, r.began = root, time.Now()
+	r.newClient().outlastStall()
+	r.began = time.Now()
 	var running sync.WaitGroup
 	defer running.Wait()
 	defer cancel()
@@ -115,6 +143,7 @@ func (r *run) execute() {
 		start(3, contest.compete)
 	}
 	start(5, (*client).holdLeases)
+	start(4, (*client).holdSessions)
 	start(1, (*client).changePermissions)
 	start(2, (*client).writeGroups)
 	start(1, (*client).resumeWatches)
@@ -134,7 +163,9 @@ func (r *run) execute() {
 	for _, contest := range contests {
 		contest.checkFree(r.newClient())
 	}
-	for _, kind := range []string{"holder", "lease", "permission", "a snapshot", "a backup", "a list", "TimeToLive"} {
+	r.checkLeasesEnd()
+	kinds := []string{"holder", "lease", "stall", "permission", "a snapshot", "a backup", "a list", "TimeToLive"}
+	for _, kind := range kinds {
 		if _, made := r.checks.Load(kind); !made {
 			r.T.Errorf("the run has made no check of the kind %q", kind)
 		}
