@@ -56,7 +56,7 @@ type peer struct {
 // calls, which connect at once. unlisted means that it has connected although
 // SetPeers has not named it.
 func (t *Transport) newPeer(id ident.MemberID, urls []string, unlisted bool) *peer {
-	p := &peer{t: t, id: id, metrics: t.metrics.of(id), unlisted: unlisted}
+	p := &peer{t: t, id: id, metrics: newPeerMetrics(t.self, id), unlisted: unlisted}
 	p.ctx, p.cancel = context.WithCancel(t.ctx)
 	p.mu.urls, p.mu.lastSeen = slices.Clone(urls), time.Now()
 	p.reverse.wanted, p.reverse.opening = map[Class]chan dialResult{}, map[Class]bool{}
@@ -228,7 +228,6 @@ func (p *peer) drainAndClose(ended func()) {
 	p.t.work.Go(func() {
 		throttle.Sleep(p.ctx, p.t.limits.DrainTimeout)
 		p.cancel()
-		p.metrics.known.Set(0)
 		ended()
 	})
 }

@@ -54,15 +54,14 @@ func (in *inbound) snapshot() error {
 	defer helper.Wait()
 	defer cancel()
 
-	remote := in.p.id.String()
-	in.t.metrics.snapshotsReceiving.WithLabelValues(remote).Inc()
-	defer in.t.metrics.snapshotsReceiving.WithLabelValues(remote).Dec()
+	in.p.metrics.snapshotsReceiving.WithLabelValues().Inc()
+	defer in.p.metrics.snapshotsReceiving.WithLabelValues().Dec()
 	tr, done, err := in.claim(o)
 	switch {
 	case done:
 		return in.conclude(r, frame(frameDone))
 	case err != nil:
-		in.t.metrics.snapshotsFailed.WithLabelValues(remote).Inc()
+		in.p.metrics.snapshotsFailed.WithLabelValues().Inc()
 		in.t.log.Warn("a snapshot was refused", zap.Stringer("peer-id", in.p.id), zap.Uint64("snapshot", o.id), zap.Error(err))
 		return in.conclude(r, failFrame(err))
 	}
@@ -71,13 +70,13 @@ func (in *inbound) snapshot() error {
 	switch {
 	case err == nil:
 		in.finishTransfer(tr)
-		in.t.metrics.snapshotsReceived.WithLabelValues(remote).Inc()
-		in.t.metrics.snapshotReceiveSeconds.WithLabelValues(remote).Observe(time.Since(tr.started).Seconds())
+		in.p.metrics.snapshotsReceived.WithLabelValues().Inc()
+		in.p.metrics.snapshotReceiveSeconds.WithLabelValues().Observe(time.Since(tr.started).Seconds())
 		in.t.log.Info("a snapshot was received", zap.Stringer("peer-id", in.p.id), zap.Uint64("snapshot", tr.id),
 			zap.Uint64("chunks", tr.whole.chunks), zap.Uint64("bytes", tr.whole.bytes), zap.Duration("took", time.Since(tr.started)))
 		return in.conclude(r, frame(frameDone))
 	case final:
-		in.t.metrics.snapshotsFailed.WithLabelValues(remote).Inc()
+		in.p.metrics.snapshotsFailed.WithLabelValues().Inc()
 		in.t.log.Warn("a snapshot could not be received", zap.Stringer("peer-id", in.p.id), zap.Uint64("snapshot", tr.id), zap.Error(err))
 		in.t.forgetTransfer(tr, err)
 		return in.conclude(r, failFrame(err))
@@ -229,7 +228,9 @@ func (t *Transport) park(tr *transfer) {
 		t.work.Add(1)
 		t.mu.Unlock()
 		defer t.work.Done()
-		t.metrics.snapshotsFailed.WithLabelValues(tr.from.String()).Inc()
+		if p := t.peer(tr.from); p != nil {
+			p.metrics.snapshotsFailed.WithLabelValues().Inc()
+		}
 		tr.sink.Abort(errResumeTimeout)
 	})
 	tr.expiry = expiry

@@ -50,20 +50,19 @@ func (t *Transport) sendSnapshot(p *peer, src Source) error {
 		return fmt.Errorf("send a snapshot to member %v: another one is on its way: %w", p.id, ErrBusy)
 	}
 	defer p.sending.Store(false)
-	remote := p.id.String()
-	t.metrics.snapshotsSending.WithLabelValues(remote).Inc()
-	defer t.metrics.snapshotsSending.WithLabelValues(remote).Dec()
+	p.metrics.snapshotsSending.WithLabelValues().Inc()
+	defer p.metrics.snapshotsSending.WithLabelValues().Dec()
 	s := &snapshotSender{t: t, p: p, src: src, started: time.Now(), moved: make(chan struct{}, 1)}
 	t.log.Info("sending a snapshot", zap.Stringer("peer-id", p.id), zap.Uint64("snapshot", src.ID()), zap.Int64("bytes", src.Size()))
 	err := s.run(p.ctx)
 	took := time.Since(s.started)
 	if err != nil {
-		t.metrics.snapshotsUnsent.WithLabelValues(remote).Inc()
+		p.metrics.snapshotsUnsent.WithLabelValues().Inc()
 		t.log.Warn("a snapshot could not be sent", zap.Stringer("peer-id", p.id), zap.Uint64("snapshot", src.ID()), zap.Error(err))
 		return fmt.Errorf("send a snapshot to member %v: %w", p.id, err)
 	}
-	t.metrics.snapshotsSent.WithLabelValues(remote).Inc()
-	t.metrics.snapshotSendSeconds.WithLabelValues(remote).Observe(took.Seconds())
+	p.metrics.snapshotsSent.WithLabelValues().Inc()
+	p.metrics.snapshotSendSeconds.WithLabelValues().Observe(took.Seconds())
 	t.log.Info("a snapshot was sent", zap.Stringer("peer-id", p.id), zap.Uint64("snapshot", src.ID()),
 		zap.Int("chunks", len(s.chunks)), zap.Duration("took", took))
 	return nil

@@ -16,6 +16,7 @@ import (
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/invariant"
 	"holdfast/internal/lib/listener"
+	"holdfast/internal/lib/metric"
 	"holdfast/internal/lib/wakeup"
 )
 
@@ -25,7 +26,6 @@ type Transport struct {
 	limits     Limits
 	self       ident.MemberID
 	log        *zap.Logger
-	metrics    *metrics
 	notifier   *notifier
 	rate       *tokenBucket
 	rejections listener.RejectionLog
@@ -69,7 +69,6 @@ func New(c Config) *Transport {
 		limits:   c.Limits.withDefaults(),
 		self:     c.Identity.Member,
 		log:      cmp.Or(c.Logger, zap.NewNop()),
-		metrics:  newMetrics(c.Identity.Member, c.Registerer),
 		notifier: newNotifier(),
 		rate:     &tokenBucket{rate: float64(c.SnapshotBytesPerSecond)},
 	}
@@ -83,6 +82,9 @@ func New(c Config) *Transport {
 	t.mu.inbound = map[inboundKey]*inbound{}
 	t.mu.transfers = map[ident.MemberID]*transfer{}
 	t.mu.finished = map[ident.MemberID]uint64{}
+	if c.Registerer != nil {
+		metric.Collect(c.Registerer, t.reportMetrics)
+	}
 	return t
 }
 
@@ -187,7 +189,6 @@ func (t *Transport) expireUnlisted(p *peer) {
 	next := maps.Clone(*t.peers.Load())
 	delete(next, p.id)
 	t.peers.Store(&next)
-	p.metrics.known.Set(0)
 	p.cancel()
 }
 

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"holdfast/internal/lib/ident"
 	"holdfast/internal/testkit/memnet"
 	"holdfast/internal/testkit/servertest"
 )
@@ -384,8 +385,10 @@ func TestMetrics(t *testing.T) {
 		}
 	}
 	eventually(t, "round trips are measured", func() bool { return valueOf(t, a.registry, "etcd_network_peer_round_trip_time_seconds", "cd") > 1 })
-	a.SetPeers(nil, nil)
-	eventually(t, "it is forgotten", func() bool { return valueOf(t, a.registry, "etcd_network_known_peers", "cd") == 0 })
+	a.SetPeers(nil, []ident.MemberID{0xcd})
+	if left, err := a.registry.Gather(); err != nil || len(left) > 0 {
+		t.Errorf("the metrics of a removed member stay: %v, %v", left, err)
+	}
 }
 
 // Close ends all goroutines while one peer reads nothing and another one calls (P7). TestMain

@@ -1,9 +1,8 @@
-// Package recent exports the latency of the last minutes. A histogram of Prometheus counts since the start, so a
-// single look at it shows neither a new problem of an old process nor the end of an old problem.
+// Package recent exports recent latencies and events. The histograms and counters of Prometheus count since the start,
+// so a single look at them shows neither a new problem of an old process nor the end of an old problem.
 package recent
 
 import (
-	"errors"
 	"slices"
 	"sync"
 	"time"
@@ -29,7 +28,7 @@ type Latency struct {
 	}
 }
 
-// NewLatency registers a Latency with r, which may be nil. If r has one with that name and labels, it returns that one.
+// NewLatency registers a Latency with r, which may be nil.
 // what completes the help text, as in "syncs of the log". bounds are the buckets of the histogram.
 func NewLatency(r prometheus.Registerer, name, what string, labels prometheus.Labels, histogram prometheus.Observer, bounds []float64) *Latency {
 	l := &Latency{histogram: histogram, bounds: bounds, began: time.Now(),
@@ -38,14 +37,8 @@ func NewLatency(r prometheus.Registerer, name, what string, labels prometheus.La
 	for i := range l.mu.counts {
 		l.mu.counts[i] = make([]uint64, len(bounds))
 	}
-	if r == nil {
-		return l
-	}
-	err := r.Register(l)
-	if twice, ok := errors.AsType[prometheus.AlreadyRegisteredError](err); ok {
-		return twice.ExistingCollector.(*Latency)
-	} else if err != nil {
-		panic(err) // the name is invalid
+	if r != nil {
+		r.MustRegister(l)
 	}
 	return l
 }

@@ -13,13 +13,8 @@ import (
 func TestLatencyIsRecent(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		r, all := prometheus.NewPedanticRegistry(), 0
-		create := func() *Latency {
-			return NewLatency(r, "x", "tests", prometheus.Labels{"To": "a"}, prometheus.ObserverFunc(func(float64) { all++ }), []float64{0.001, 0.1, 1})
-		}
-		l := create()
-		if create() != l {
-			t.Error("a peer that comes back gets another Latency")
-		}
+		histogram := prometheus.ObserverFunc(func(float64) { all++ })
+		l := NewLatency(r, "x", "tests", prometheus.Labels{"To": "a"}, histogram, []float64{0.001, 0.1, 1})
 		for _, step := range []struct {
 			after           time.Duration
 			times           int
