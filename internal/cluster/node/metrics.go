@@ -1,6 +1,8 @@
 package node
 
 import (
+	"time"
+
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
@@ -40,6 +42,8 @@ func newMetrics(r prometheus.Registerer) *metrics {
 	// etcd's buckets, from 1 ms doubling up to 8 s, and a few below for fast disks.
 	buckets := append([]float64{0.0001, 0.00025, 0.0005}, prometheus.ExponentialBuckets(0.001, 2, 14)...)
 	f := promauto.With(r)
+	leaderChanges := recent.NewCounter(r, "holdfast_recent_leader_changes", "leader changes", 2*time.Hour,
+		metric.Counter(r, "etcd_server_leader_changes_seen_total", "Leader changes that this member has seen."))
 	return &metrics{
 		logSync: recent.NewLatency(r, "holdfast_recent_log_sync", "syncs of the log", nil, f.NewHistogram(prometheus.HistogramOpts{
 			Name: "etcd_disk_wal_fsync_duration_seconds", Help: "The fsync latency of the log.", Buckets: buckets}), buckets),
@@ -48,7 +52,7 @@ func newMetrics(r prometheus.Registerer) *metrics {
 		proposalsFailed:  metric.Counter(r, "etcd_server_proposals_failed_total", "Commands that were not applied: rejected by a full queue, or timed out."),
 		hasLeader:        metric.Gauge(r, "etcd_server_has_leader", "Whether a leader is known: 1 or 0."),
 		isLeader:         metric.Gauge(r, "etcd_server_is_leader", "Whether this member is the leader: 1 or 0."),
-		leaderChanges:    metric.Counter(r, "etcd_server_leader_changes_seen_total", "Leader changes that this member has seen."),
+		leaderChanges:    leaderChanges,
 		committed:        metric.Gauge(r, "etcd_server_proposals_committed_total", "The index of the last committed entry."),
 		appliedIndex:     metric.Gauge(r, "etcd_server_proposals_applied_total", "The index of the last applied entry."),
 		isLearner:        metric.Gauge(r, "etcd_server_is_learner", "Whether this member is a learner: 1 or 0."),

@@ -215,10 +215,7 @@ func (f *facts) checkMetrics(r *findingList, m *endpointState) {
 			r.add(id, "endpoint", m.endpoint)
 		}
 	}
-	changes := m.metrics.value("etcd_server_leader_changes_seen_total")
-	if up := f.uptime(m); int(changes) >= f.limits.LeaderChanges && up < time.Duration(changes)*f.limits.LeaderPeriod {
-		r.add("leader-changes", "endpoint", m.endpoint, "count", fmt.Sprint(changes), "period", formatDuration(up))
-	}
+	f.checkLeaderChanges(r, m)
 	free, ok := m.metrics.get("holdfast_disk_free_bytes")
 	reserve, _ := setting("min-free-bytes")
 	total := m.metrics.value("holdfast_disk_total_bytes")
@@ -305,7 +302,37 @@ func (f *facts) checkArchive(r *findingList, m *endpointState) {
 			r.add("archive-lags", "endpoint", m.endpoint, "period", formatDuration(lag))
 		}
 	}
-	if gaps, ok := m.metrics.get("holdfast_archive_gaps_total"); ok && gaps > 0 {
-		r.add("archive-gap", "endpoint", m.endpoint, "count", fmt.Sprint(gaps))
+	gaps, window := f.events(m, "holdfast_recent_archive_gaps", "holdfast_archive_gaps_total")
+	if gaps > 0 {
+		when := "since its start"
+		if window > 0 {
+			when = "in the last " + formatDuration(window)
+		}
+		r.add("archive-gap", "endpoint", m.endpoint, "count", fmt.Sprint(gaps), "when", when)
 	}
+}
+
+// checkLeaderChanges reports a leader that changes often.
+func (f *facts) checkLeaderChanges(r *findingList, m *endpointState) {
+	changes, period := f.events(m, "holdfast_recent_leader_changes", "etcd_server_leader_changes_seen_total")
+	if period == 0 {
+		// The count may cover years, so only its average can be judged.
+		if period = f.uptime(m); period >= time.Duration(changes)*f.limits.LeaderPeriod {
+			return
+		}
+	}
+	if changes >= f.limits.LeaderChanges {
+		r.add("leader-changes", "endpoint", m.endpoint, "count", fmt.Sprint(changes), "period", formatDuration(period))
+	}
+}
+
+// events returns how often something has happened at a member within a window, from the gauge recent. The window is 0
+// if the count begins at the member's start. That is so for a member that is younger than the window, and for etcd and
+// older releases, which have only the counter total.
+func (f *facts) events(m *endpointState, recent, total string) (count int, window time.Duration) {
+	window = time.Duration(m.metrics.value(recent+"_window_seconds")) * time.Second
+	if up := f.uptime(m); window == 0 || up > 0 && up < window {
+		return int(m.metrics.value(total)), 0
+	}
+	return int(m.metrics.value(recent)), window
 }

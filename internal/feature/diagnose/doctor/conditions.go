@@ -93,7 +93,7 @@ var memberConditions = []Condition{
 		"\"holdfast follow status\" says why. Check that the endpoints of --follow answer, and that the certificate files and the user in the --follow-* flags are right."},
 	{"archive-lags", Warning, "The archive has nothing from the last {period}, according to {endpoint}.",
 		"\"holdfast archive\" shows which member writes it, and why that fails."},
-	{"archive-gap", Warning, "The archive lacks changes that {endpoint} could not write in time: there were {count} gaps since its start.",
+	{"archive-gap", Warning, "The archive lacks changes that {endpoint} could not write in time: there were {count} gaps {when}.",
 		"The next base (a full copy) will contain what the members still have. \"holdfast archive\" lists the time ranges that can be restored. Keep the archive reachable."},
 	{"archive-untrue", Error, "The archive failed its last trial restore, according to {endpoint}: its contents differ from the store.",
 		"A new base was written, so the current state can be restored. \"holdfast archive\" says what differed; \"holdfast archive verify PLACE\" finds damaged files."},

@@ -28,7 +28,9 @@ command it works without a quorum.
 | 2 | errors |
 
 The doctor does not replace monitoring: it sees one moment, and the members' latencies
-in the last five minutes. In a running cluster it checks the size of values in the first %d MiB, in
+in the last five minutes. Leader changes count for two hours, and gaps in the archive for a day. etcd
+and releases up to 0.4.0 count these events since their start.
+In a running cluster it checks the size of values in the first %d MiB, in
 key order; in a data directory, all. It also checks etcd clusters, except for
 what only Holdfast's metrics show.
 

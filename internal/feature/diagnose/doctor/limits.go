@@ -12,8 +12,8 @@ type Limits struct {
 	Apply          time.Duration // 99th percentile of applying a batch
 	RoundTrip      time.Duration // 99th percentile of round trips between members
 	ElectionFactor float64       // minimal ratio of the election timeout to the round trip
-	LeaderChanges  int           // number of leader changes that is reported, if
-	LeaderPeriod   time.Duration // they occur more often than once in this time on average
+	LeaderChanges  int           // number of recent leader changes that is reported
+	LeaderPeriod   time.Duration // changes since a member's start must also be closer than this on average
 	QuotaShare     float64       // used share of the quota
 	FreeBytes      int64         // free space on the disk
 	Certificate    time.Duration // remaining validity

@@ -149,3 +149,36 @@ func TestUpgradeUnfinished(t *testing.T) {
 		}
 	}
 }
+
+// Findings about events depend on the recent ones, however long the member has run.
+func TestEventsAreJudgedByWindow(t *testing.T) {
+	t.Parallel()
+	const month = 30 * 24 * time.Hour
+	const elections = "etcd_server_leader_changes_seen_total %d\n" +
+		"holdfast_recent_leader_changes %d\nholdfast_recent_leader_changes_window_seconds 7200"
+	const gaps = "holdfast_archive_gaps_total %d\n" +
+		"holdfast_recent_archive_gaps %d\nholdfast_recent_archive_gaps_window_seconds 86400"
+	for _, c := range []struct {
+		up            time.Duration
+		metrics, want string
+	}{
+		{month, fmt.Sprintf(elections, 9, 5), "5 times within 2.0 hours"},
+		{month, fmt.Sprintf(elections, 5000, 4), ""},
+		{10 * time.Minute, fmt.Sprintf(elections, 5, 5), "5 times within 10 minutes"},
+		{month, "etcd_server_leader_changes_seen_total 9", ""},
+		{month, "etcd_server_leader_changes_seen_total 5000", "5000 times within 30 days"},
+		{month, fmt.Sprintf(gaps, 3, 0), ""},
+		{month, fmt.Sprintf(gaps, 3, 2), "2 gaps in the last 24.0 hours"},
+		{time.Hour, fmt.Sprintf(gaps, 2, 2), "2 gaps since its start"},
+	} {
+		r, f := &findingList{}, &facts{limits: DefaultLimits(), now: time.Unix(1000, 0).Add(c.up)}
+		f.checkMetrics(r, &endpointState{metrics: parseMetrics("process_start_time_seconds 1000\n" + c.metrics)})
+		got := ""
+		for _, found := range r.sorted() {
+			got += found.Sentence
+		}
+		if !strings.Contains(got, c.want) || c.want == "" && got != "" {
+			t.Errorf("%q after %v: %q, want %q", c.metrics, c.up, got, c.want)
+		}
+	}
+}

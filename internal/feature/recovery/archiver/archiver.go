@@ -215,6 +215,8 @@ func (a *Archiver) runWriter(ctx context.Context) {
 			a.stopWriting()
 			a.backupID, period = 0, 5*a.Interval
 			a.Recent.stop()
+			// A follower would never learn of a later test that passes. A new leader reads the last result.
+			a.Metrics.restoreTestFailed.Set(0)
 			if err = a.pollProgress(ctx); err == nil {
 				err = a.checkWritable(ctx)
 			}

@@ -1,10 +1,13 @@
 package archiver
 
 import (
+	"time"
+
 	"github.com/prometheus/client_golang/prometheus"
 
 	"holdfast/internal/feature/recovery/archive"
 	"holdfast/internal/lib/metric"
+	"holdfast/internal/lib/recent"
 )
 
 // Metrics are the metrics of the archive.
@@ -22,6 +25,9 @@ type Metrics struct {
 
 // NewMetrics creates the metrics and registers them with r.
 func NewMetrics(r prometheus.Registerer) *Metrics {
+	gaps := metric.Counter(r, "holdfast_archive_gaps_total",
+		"How often changes were left out of the archive, "+
+			"because they were compacted before this member could write them.")
 	return &Metrics{
 		revision: metric.Gauge(r, "holdfast_archive_revision",
 			"The last revision in the archive, as far as this member knows."),
@@ -33,14 +39,14 @@ func NewMetrics(r prometheus.Registerer) *Metrics {
 			"Whether this member cannot use the archive, or knows that a restore from it would fail: 1 or 0."),
 		bytes: metric.Counter(r, "holdfast_archive_written_bytes_total",
 			"Bytes that this member has written to the archive."),
-		gaps: metric.Counter(r, "holdfast_archive_gaps_total",
-			"How often changes were left out of the archive, because they were compacted before this member could write them."),
+		// A gap counts for a day, so that a daily check sees it.
+		gaps: recent.NewCounter(r, "holdfast_recent_archive_gaps", "gaps in the archive", 24*time.Hour, gaps),
 		spool: metric.Gauge(r, "holdfast_archive_spool_bytes",
 			"Bytes on this member's disk that wait for the archive."),
 		restoreTestTime: metric.Gauge(r, "holdfast_archive_trial_time_seconds",
 			"When the archive was last compared with the store, in seconds since 1970, as far as this member knows."),
 		restoreTestFailed: metric.Gauge(r, "holdfast_archive_trial_failed",
-			"Whether the last trial restore of the archive that this member knows of has failed: 1 or 0."),
+			"Whether this member leads, and the last trial restore of the archive has failed: 1 or 0."),
 	}
 }
 

@@ -1,0 +1,34 @@
+package archiver
+
+import (
+	"testing"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	dto "github.com/prometheus/client_model/go"
+
+	"holdfast/internal/cluster/node/nodetest"
+	"holdfast/internal/feature/recovery/archive"
+	"holdfast/internal/testkit/virtualtime"
+)
+
+// A member that no longer leads stops reporting a failed trial restore, because it will not see the next one.
+func TestFollowerForgetsFailedTrial(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		_, members := nodetest.StartCluster(t, 3, defaultTicks)
+		follower := members[0]
+		if follower == nodetest.Leader(t, members) {
+			follower = members[1]
+		}
+		r := begin(t, follower, vfs.NewMem(), func(c *Config) { c.Integrity = several{} })
+		defer r.stop()
+		metrics := r.archiver.Metrics
+		metrics.setRestoreTest(archive.RestoreTest{Time: time.Now(), Failure: "found while this member led"})
+		pass(10 * time.Second)
+		var failed dto.Metric
+		check(t, metrics.restoreTestFailed.Write(&failed))
+		if failed.GetGauge().GetValue() != 0 {
+			t.Error("the follower still reports the failure")
+		}
+	})
+}
