@@ -53,6 +53,9 @@ chaos: ## CHAOS_KILLS (100) leaders of real clusters killed, within CHAOS_MINUTE
 soak: ## SOAK_KILLS (200) times kill -9 under load
 	@scripts/soak.sh
 
+endurance: ## three members under load and faults for ENDURANCE_MINUTES (30), as root; ENDURANCE_WITH="previous etcd"
+	@scripts/endurance.sh
+
 archive-damage: ## every kind of damage to ARCHIVE_SEEDS (10) archives, against every state of their ledgers
 	CLOCK_SEEDS=40 ARCHIVE_SEEDS=$${ARCHIVE_SEEDS:-10} go test -count=1 -v -timeout 2h -run 'Test(Encrypted)?Archive(Damage|Ledger)|RoundTrip' ./internal/cli/admin
 

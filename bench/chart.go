@@ -58,10 +58,16 @@ func writeChart(path string, systems []system, timelines []timeline) error {
 		i := slices.IndexFunc(systems, func(s system) bool { return s.name == line.system })
 		fmt.Fprintf(&b, "<g transform=\"translate(0 %d)\">\n%s</g>\n", slices.Index(rows, line.row)*panelHeight, line.curve(i))
 	}
-	return os.WriteFile(path, fmt.Appendf(nil, `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 800 %[1]d" font-family="sans-serif" font-size="13" fill="#333">
+	return os.WriteFile(path, chartFile(len(rows), b.String()), 0o644)
+}
+
+// chartFile returns the SVG file around a number of panels.
+func chartFile(panels int, content string) []byte {
+	return fmt.Appendf(nil, `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 800 %[1]d"
+font-family="sans-serif" font-size="13" fill="#333">
 <rect width="800" height="%[1]d" fill="#fff"/>
 %[2]s</svg>
-`, len(rows)*panelHeight, b.String()), 0o644)
+`, panels*panelHeight, content)
 }
 
 func chartX(share float64) float64 { return chartLeft + share*(chartRight-chartLeft) }

@@ -21,6 +21,9 @@ const etcdCommand = "serve-etcd"
 // exceed the default quota.
 const etcdQuota = 64 << 30
 
+// etcdRetentionVariable names the environment variable with the period of automatic compactions, if there are any.
+const etcdRetentionVariable = "BENCH_ETCD_RETENTION"
+
 func serveEtcd(args []string) int {
 	if len(args) != 6 && len(args) != 8 {
 		fmt.Fprintf(os.Stderr, "%s takes a data directory, a client URL, a peer URL, a name, the initial cluster and its state, and perhaps a certificate and its key\n", etcdCommand)
@@ -53,6 +56,9 @@ func serveEtcd(args []string) int {
 		c.PeerTLSInfo = c.ClientTLSInfo
 	}
 	c.QuotaBackendBytes = etcdQuota
+	if retention := os.Getenv(etcdRetentionVariable); retention != "" {
+		c.AutoCompactionMode, c.AutoCompactionRetention = embed.CompactorModePeriodic, retention
+	}
 	signals := make(chan os.Signal, 1)
 	signal.Notify(signals, syscall.SIGTERM, syscall.SIGINT)
 	e, err := embed.StartEtcd(c)

@@ -40,7 +40,7 @@
 //	    load, without conflicts. Where clients wait for their answers, it reaches a higher rate.
 //
 // The machine should do nothing else meanwhile. See -help. "bench matrix" compares how client libraries
-// fare under faults instead.
+// fare under faults instead, and "bench endurance" how clusters fare under a long load.
 package main
 
 import (
@@ -161,6 +161,9 @@ func parse(args []string) (settings, error) {
 func run(args []string) error {
 	if len(args) > 0 && args[0] == matrixCommand {
 		return runMatrix(args[1:])
+	}
+	if len(args) > 0 && args[0] == enduranceCommand {
+		return runEndurance(args[1:])
 	}
 	s, err := parse(args)
 	if err == flag.ErrHelp {

@@ -39,7 +39,7 @@ func newNetwork() (*network, error) {
 		rules += fmt.Sprintf("; add rule ip bench out meta skgid %d meta mark set %[1]d", group)
 	}
 	if err := errors.Join(n.run("ip", "link", "set", "lo", "up"), n.run("nft", rules)); err != nil {
-		return nil, errors.Join(err, n.namespace.Close())
+		return nil, errors.Join(fmt.Errorf("%w (apt install iproute2 nftables)", err), n.namespace.Close())
 	}
 	return n, nil
 }
@@ -71,7 +71,7 @@ func (n *network) run(program string, args ...string) error {
 			return err
 		}
 		if out, err := exec.Command(program, args...).CombinedOutput(); err != nil {
-			return fmt.Errorf("%s (apt install iproute2 nftables): %w\n%s", program, err, out)
+			return fmt.Errorf("%s: %w\n%s", program, err, out)
 		}
 		return nil
 	})

@@ -40,12 +40,14 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [kube-storage, etcd-robustness, etcd-migration, upgrade, s3, fuzz, simulation, api-simulation]
+        target: [kube-storage, etcd-robustness, etcd-migration, upgrade, s3, fuzz, simulation, api-simulation, endurance]
     container:
       image: golang:1.26-bookworm
       options: --privileged --init
     env:
       GOTOOLCHAIN: auto # Kubernetes 1.38 needs Go 1.27
+      ENDURANCE_WITH: previous etcd
+      ENDURANCE_MEGABYTES: 4 # at the default rate, 0.4.0 could fill the runner's disk
     steps:
       - uses: actions/checkout@v5
         with:
@@ -57,6 +59,13 @@ jobs:
         with:
           name: fuzz-findings
           path: "**/testdata/fuzz"
+      - if: always() && matrix.target == 'endurance'
+        uses: actions/upload-artifact@v4
+        with:
+          name: endurance
+          path: |
+            bin/endurance.svg
+            /tmp/holdfast-endurance-*/*/*.log
 
   deployments:
     if: github.event_name == 'schedule'
