@@ -106,6 +106,8 @@ var (
 		{"compact", 0, 1, (*dataset).compact},
 		{"compacted queue", fromIndex, 2000, firstOfQueue},
 		{"compacted queue again", fromIndex, often, firstOfQueue},
+		{"queue in use", fromIndex, 1, churning("/queue/c/", firstOfQueue)},
+		{"lease in use", fromIndex, 1, churning("/queue/d/", (*dataset).leaseKeys)},
 	}
 	rewriteWorkloads = []workload{
 		{"watch", 0, 1, (*dataset).watchPrevious},
@@ -408,7 +410,7 @@ func receiveAll[T any](stream grpc.ServerStreamingClient[T], err error) error {
 	return err
 }
 
-// compact compacts all history, and waits beyond the second after which Holdfast begins to free the space.
+// compact compacts all history, and waits until Holdfast has begun to free the space.
 func (d *dataset) compact() error {
 	a, err := d.list(d.ctx, &pb.RangeRequest{Key: []byte("absent")})
 	if err == nil {
@@ -428,6 +430,26 @@ func (d *dataset) grant() error {
 func (d *dataset) leaseKeys() error {
 	_, err := d.LeaseTimeToLive(d.ctx, &pb.LeaseTimeToLiveRequest{ID: costLease, Keys: true})
 	return err
+}
+
+// churning returns a workload that keeps writing and deleting new keys with a lease, and reads once for each key. It
+// compacts four times.
+func churning(prefix string, read func(*dataset) error) func(*dataset) error {
+	const together = 100
+	return func(d *dataset) (err error) {
+		rounds := max(1, d.keys/40/together)
+		for i := 1; i <= 4*rounds && err == nil; i++ {
+			some := fmt.Sprintf("%s%06d/", prefix, i)
+			err = errors.Join(d.put(some, together, costLease), d.remove(some))
+			for n := 0; n < together && err == nil; n++ {
+				err = read(d)
+			}
+			if i%rounds == 0 && err == nil {
+				err = d.compact()
+			}
+		}
+		return err
+	}
 }
 
 func (d *dataset) idle() error {
