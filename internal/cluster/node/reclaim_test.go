@@ -19,12 +19,14 @@ func TestSpaceBound(t *testing.T) {
 	if testing.Short() {
 		t.Skip("a long test")
 	}
-	t.Run("large values, few of which stay", func(t *testing.T) {
+	t.Run("a queue of large values, some of which stay", func(t *testing.T) {
 		checkSpaceBound(t, func(i int, _ *rand.Rand) (key, size int) {
-			if i%20 == 0 {
-				return i, 50_000
+			if job := i / 2; i%2 == 0 {
+				return job, 10_000
+			} else if job%10 != 0 {
+				return job - 100, 0
 			}
-			return i % 20, 50_000
+			return -1, 0
 		})
 	})
 	t.Run("mixed values, hot and cold", func(t *testing.T) {
@@ -35,8 +37,9 @@ func TestSpaceBound(t *testing.T) {
 }
 
 // checkSpaceBound writes the keys and sizes that next returns at 2 MB a second, and compacts regularly.
+// The size 0 deletes the key.
 func checkSpaceBound(t *testing.T, next func(i int, r *rand.Rand) (key, size int)) {
-	const levelBytes, total, compactBytes = 1 << 20, 30e6, 600_000
+	const levelBytes, total, compactBytes = 1 << 20, 20e6, 600_000
 	bubble(t, func(t *testing.T) {
 		_, all := seatsOn(t, 1, func(*node.Config) {}, func(s *seat) vfs.FS {
 			s.LevelBytes = levelBytes
@@ -44,6 +47,10 @@ func checkSpaceBound(t *testing.T, next func(i int, r *rand.Rand) (key, size int
 		})
 		s := leader(t, all)
 		s.Store.UseBlobs()
+		propose := func(kind command.Kind, payload []byte) {
+			reply, err := s.Propose(t.Context(), command.Command{Kind: kind, Payload: payload})
+			check(t, errors.Join(err, reply.Err))
+		}
 		noise := rand.NewChaCha8([32]byte{})
 		random, sizes := rand.New(noise), make(map[int]int)
 		live, history, retained := 0, 0, 0
@@ -51,15 +58,19 @@ func checkSpaceBound(t *testing.T, next func(i int, r *rand.Rand) (key, size int
 			key, size := next(i, random)
 			value := make([]byte, size)
 			_, _ = noise.Read(value)
-			write(t, s, fmt.Sprint(key), string(value))
+			if name := fmt.Sprintf("%06d", key); size > 0 {
+				write(t, s, name, string(value))
+			} else {
+				one := command.DeleteRange{Interval: command.NewInterval([]byte(name), nil)}
+				propose(command.KindDelete, command.AppendDeleteRange(nil, &one))
+			}
 			written += size
 			live += size - sizes[key]
 			history += sizes[key]
 			sizes[key], retained = size, max(retained, live+history)
 			if history >= compactBytes {
 				payload := command.AppendCompaction(nil, &command.Compaction{Revision: s.KV().Revision()})
-				reply, err := s.Propose(t.Context(), command.Command{Kind: command.KindCompact, Payload: payload})
-				check(t, errors.Join(err, reply.Err))
+				propose(command.KindCompact, payload)
 				history = 0
 			}
 			time.Sleep(time.Duration(size) * time.Second / 2e6)
