@@ -10,6 +10,7 @@ import (
 	"go.uber.org/zap"
 
 	"holdfast/internal/cluster/replica"
+	"holdfast/internal/lib/event"
 	"holdfast/internal/lib/ident"
 )
 
@@ -54,6 +55,24 @@ type Handover struct {
 	Cause Cause
 	Term  ident.Term
 	Reach []ident.MemberID // the voters with which the successor must be connected
+}
+
+// Reason says why leader hands over, for the record of events. logStall is for how long its current write to the log
+// has lasted.
+func (h Handover) Reason(leader ident.MemberID, logStall time.Duration) event.Text {
+	if stall := logStall.Round(100 * time.Millisecond); h.Cause == SlowLog && stall > 0 {
+		return event.Textf("%v's log had stalled for %.1f s", leader, stall.Seconds())
+	}
+	return event.Textf([...]string{
+		Untrusted:      "%v's data was not trusted",
+		FullDisk:       "%v's disk was full",
+		SlowLog:        "%v's disk was slow",
+		StalledApplier: "%v did not apply committed entries",
+		LostVoter:      "%v had lost its link to a voter",
+		MissedTicks:    "%v's process kept pausing",
+		UnsteadyLinks:  "%v's links kept failing",
+		Outranked:      "%v has a lower leader priority",
+	}[h.Cause], leader)
 }
 
 // Leadership has the facts for the decision.

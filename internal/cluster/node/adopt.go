@@ -7,6 +7,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
 
+	"holdfast/internal/lib/event"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/invariant"
 	"holdfast/internal/state/machine"
@@ -133,6 +134,8 @@ func (w *writer) replaceMachine(m *machine.Machine, oldName string) {
 	replaced.cancel(store.ErrReplaced) // the maintenance moves to the new store
 	n.stores.retire(oldName, old)
 	n.stores.removeUnfinished()
+	n.Events.Report(event.Snapshot, "%v replaced its store by a snapshot from another member, at revision %d",
+		n.Identity.Member, applied.Revision)
 	n.Logger.Info("installed a snapshot", zap.Uint64("index", uint64(applied.Position.Index)), zap.Uint64("term", uint64(applied.Position.Term)),
 		zap.Int64("revision", int64(applied.Revision)))
 	n.loop.signal()

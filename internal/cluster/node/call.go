@@ -20,6 +20,7 @@ const CallLead = "lead"
 const (
 	CallReport   = "report"   // asks for a member's status report
 	CallBusy     = "busy"     // asks for a member's recent activity
+	CallRecord   = "record"   // asks for a part of a member's record; a space and "events" or "load" follow
 	CallRenew    = "renew"    // renews leases for a member that lags or is unhealthy
 	CallAssure   = "assure"   // asks the leader for AssuredTTLs
 	CallMayRenew = "mayrenew" // asks the leader whether a token may renew a lease
@@ -49,7 +50,7 @@ func (p *Peers) Call(ctx context.Context, from ident.MemberID, method string, re
 		return []byte(p.refusalToLead(ctx, request)), nil
 	case CallHash:
 		return p.node.Observer.Hash(ctx, request)
-	case CallReport, CallBusy, CallRenew, CallAssure, CallMayRenew, CallTimeline, CallRepair, CallFollow:
+	case CallReport, CallBusy, CallRecord, CallRenew, CallAssure, CallMayRenew, CallTimeline, CallRepair, CallFollow:
 		if h, ok := p.callHandlers.Load(name); ok {
 			return h.(CallHandler)(ctx, argument, request)
 		}

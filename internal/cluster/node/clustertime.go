@@ -9,6 +9,7 @@ import (
 
 	"go.etcd.io/raft/v3"
 
+	"holdfast/internal/lib/event"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
 )
@@ -115,7 +116,8 @@ func (l *loopState) proposeTime() error {
 }
 
 // transfer hands leadership over. raft first gives the successor all entries, so it continues from the present time.
-func (l *loopState) transfer(to ident.MemberID) {
+func (l *loopState) transfer(to ident.MemberID, cause event.Text) {
+	l.reportHandover(to, cause)
 	if l.node.time.withheld.Load() && l.pacer.mayLogTime(l.node.now()) {
 		_ = l.proposeTime() // without the entry, the handover costs as much time as a crash
 	}

@@ -19,6 +19,7 @@ func (p *Peers) Gone(id ident.MemberID) {
 // handleGone passes the report of Gone to the replica.
 func (l *loopState) handleGone(id ident.MemberID) {
 	if l.node.Replica.Gone(id, l.node.Peers.priorityOf) {
+		l.elections.explain(l, "%v had closed its connections and refused new ones", id)
 		l.node.Logger.Warn("the leader has closed its connections and refuses new ones; electing another one at once", zap.Stringer("leader", id))
 	}
 }

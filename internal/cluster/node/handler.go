@@ -78,6 +78,9 @@ func (l *loopState) receive(m transport.Message) error {
 		if m.Raft == nil || ident.MemberID(m.Raft.GetFrom()) != m.From || ident.MemberID(m.Raft.GetTo()) != m.To || !l.hasRoomFor(&m) {
 			return nil
 		}
+		if m.Raft.GetType() == raftpb.MsgTimeoutNow {
+			l.elections.explain(l, "%v had handed over", m.From)
+		}
 		return l.receiveRaft(m.Raft)
 	case transport.KindForward:
 		if a, ok := l.node.Peers.parseForward(m); ok {

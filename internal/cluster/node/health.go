@@ -22,6 +22,8 @@ type monitor struct {
 	current   atomic.Pointer[publishedHealth]
 	questions chan health.Handover // from the loop to askSuccessors
 
+	reported healthEvents // only run uses it
+
 	withdraws, dispensable atomic.Bool // as health.Monitor has last decided
 
 	mu struct {
@@ -95,6 +97,7 @@ func (m *monitor) update() {
 	m.withdraws.Store(m.mu.health.Withdraws())
 	m.dispensable.Store(m.mu.health.Dispensable())
 	m.mu.Unlock()
+	m.reported.update(n, state, facts.Peers, lost)
 	if old := m.current.Load(); old.state != state {
 		m.current.Store(&publishedHealth{state, make(chan struct{})})
 		close(old.changed)

@@ -8,6 +8,7 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.uber.org/zap"
 
+	"holdfast/internal/lib/event"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/machine"
@@ -36,7 +37,7 @@ func (n *Node) TransferLeadership(ctx context.Context, to ident.MemberID) error 
 		return nil
 	}
 	n.runOnLoop(func(l *loopState) error {
-		l.transfer(to)
+		l.transfer(to, event.Textf("a client asked %v to hand over", n.Identity.Member))
 		return nil
 	})
 	err := waitUntil(ctx, n, &n.leaderChanged, n.requestTimeout(), func() bool { return n.Status().Leader == to })
@@ -55,7 +56,7 @@ func transferBeforeStop(n *Node) {
 	n.runOnLoop(func(l *loopState) error {
 		if to, found := l.pickTransferee(nil); found {
 			n.Logger.Info("transferring leadership before this member stops", zap.Stringer("to", to))
-			l.transfer(to)
+			l.transfer(to, event.Textf("%v was stopping", n.Identity.Member))
 		}
 		return nil
 	})
@@ -74,6 +75,7 @@ func (l *loopState) transferAfterFailure(ticks <-chan time.Time) {
 		return
 	}
 	l.node.Logger.Info("transferring leadership because this member has failed", zap.Stringer("to", to))
+	l.reportHandover(to, event.Textf("%v had failed", l.node.Identity.Member))
 	l.node.Replica.Transfer(to)
 	until := l.node.now() + min(transferTimeout, l.node.Settings.ElectionTimeout)
 	for l.state.Role == raft.StateLeader && l.node.now() < until {

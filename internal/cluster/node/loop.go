@@ -75,7 +75,8 @@ type loopState struct {
 	tickedCommit  ident.Index   // the commit index then
 	ticksAdvanced bool          // the first election was brought forward, or that is no longer needed
 	elected       time.Duration // when a leader last became known; 0 before that
-	failing       bool          // nothing is appended or applied any more; see transferAfterFailure
+	elections     electionEvents
+	failing       bool // nothing is appended or applied any more; see transferAfterFailure
 
 	adopting       ident.Position      // position of the last snapshot that raft accepted
 	earlySnapshots []*incomingSnapshot // complete snapshots of an older term that wait until the new leader is known
@@ -480,6 +481,7 @@ func (l *loopState) updateLeadership() {
 		}
 		if leader != 0 {
 			l.node.monitor.noteLeader(leader, l.state.Term)
+			l.elections.report(l)
 		}
 		l.publishStatus(l.state)
 		l.node.loop.signal() // reads and commands may have waited for a leader

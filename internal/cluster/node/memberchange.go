@@ -11,6 +11,7 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.uber.org/zap"
 
+	"holdfast/internal/lib/event"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/machine"
@@ -199,7 +200,7 @@ func (l *loopState) proposeMemberChange(next waitingChange) (done bool, err erro
 		l.memberChanges.handedOver = l.state.Term
 		if to, found := l.pickTransferee(func(id ident.MemberID) bool { return removes(change, id) }); found {
 			l.node.Logger.Info("transferring leadership before this member is removed", zap.Stringer("to", to))
-			l.transfer(to)
+			l.transfer(to, event.Textf("%v was being removed", l.node.Identity.Member))
 			l.rejectMemberChange(rejectRetry, "")
 			return true, l.dispatch()
 		}

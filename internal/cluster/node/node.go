@@ -64,6 +64,7 @@ import (
 	"holdfast/internal/cluster/replica"
 	"holdfast/internal/cluster/watch"
 	"holdfast/internal/config"
+	"holdfast/internal/lib/event"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/invariant"
 	"holdfast/internal/lib/metric"
@@ -84,6 +85,7 @@ type Config struct {
 	Replica    *replica.Replica
 	Logger     *zap.Logger
 	Registerer prometheus.Registerer // for the metrics
+	Events     event.Sink            // for the record of events; may be nil
 
 	Transport Transport // to the other members; nil for a cluster of one that never had another member
 	Clock     Clock     // nil means the system's clock

@@ -53,14 +53,16 @@ func (l *loopState) decideLeadership() {
 	n, m, facts := l.node, &l.node.monitor, l.leadership()
 	m.mu.Lock()
 	h, handOver := m.mu.succession.Decide(n.now(), facts)
+	logStall, _ := m.mu.health.Stalls()
 	resigned := m.mu.health.Resigned(l.state.Leader, l.state.Term)
 	m.mu.Unlock()
 	switch {
 	case handOver && h.Cause.Urgent():
-		l.transfer(h.To)
+		l.transfer(h.To, h.Reason(n.Identity.Member, logStall))
 	case handOver:
 		m.questions <- h // has room, because no other question is under way
 	case resigned && n.Replica.Gone(l.state.Leader, n.Peers.priorityOf):
+		l.elections.explain(l, "%v heard no majority and had stepped down", l.state.Leader)
 		n.Logger.Warn("the leader hears no majority and has stepped down; electing another one now", zap.Stringer("leader", l.state.Leader))
 	}
 }
@@ -107,7 +109,7 @@ func (m *monitor) askSuccessors(ctx context.Context) {
 				m.mu.Lock()
 				defer m.mu.Unlock()
 				if m.mu.succession.Answer(n.now(), facts, h, refusal) {
-					l.transfer(h.To)
+					l.transfer(h.To, h.Reason(n.Identity.Member, 0))
 				}
 				return nil
 			})

@@ -6,6 +6,7 @@ import (
 
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/wakeup"
+	"holdfast/internal/state/command"
 )
 
 // AllWatchers is the watch id of a response that concerns all watchers of the stream, or none.
@@ -236,4 +237,17 @@ func (s *Stream) setState(w *Watcher, to state) {
 			s.hub.counts.lagging.Add(-1)
 		}
 	}
+}
+
+// Watched returns the number of the stream's watchers, and the intervals of at most limit of them, chosen at random.
+func (s *Stream) Watched(limit int) (watchers int, some []command.Interval) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, w := range s.mu.watchers {
+		if len(some) == limit {
+			break
+		}
+		some = append(some, w.interval)
+	}
+	return len(s.mu.watchers), some
 }

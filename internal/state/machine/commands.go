@@ -28,6 +28,8 @@ func (p *Pending) execute(c *command.Command) error {
 		}
 		return nil
 	}
+	keysBefore, bytesBefore := w.Live()
+	eventsBefore := len(w.Changes().Events)
 	refused, err := p.dispatch(c)
 	if err != nil {
 		return err
@@ -40,8 +42,13 @@ func (p *Pending) execute(c *command.Command) error {
 		p.logCommand(c, changed, p.digest.open) // the digest is open if the command had any effect
 	}
 	p.digest.end()
+	if events := w.Changes().Events; c.Kind == command.KindLeaseExpire && len(events) > eventsBefore {
+		p.expiredKeys = append(p.expiredKeys, events[eventsBefore].Row.Key(), events[len(events)-1].Row.Key())
+	}
 	if proposedHere {
 		reply := Reply{Origin: c.Origin, Revision: w.Revision(), Body: r.body, Err: refused}
+		keys, bytes := w.Live()
+		reply.AddedKeys, reply.AddedBytes = keys-keysBefore, bytes-bytesBefore
 		if refused == nil {
 			reply.Err = r.responseErr
 		}

@@ -48,6 +48,8 @@ type Reply struct {
 	Err error
 	// Gaps are missing from Body, in this order. Only ReadTxn leaves any.
 	Gaps []Gap
+	// By how much the command has changed the number and the size of the live keys.
+	AddedKeys, AddedBytes int64
 
 	held mvcc.Answer
 }
@@ -96,6 +98,7 @@ type Pending struct {
 
 	entry         command.Entry
 	replies       []Reply
+	expiredKeys   [][]byte
 	revisionTimes []RevisionTime
 	executor      executor
 	begun         bool
@@ -115,6 +118,7 @@ func (m *Machine) Begin(local Local) *Pending {
 	p.members, p.confState, p.alarms = m.members.Load(), m.confState.Load(), m.alarms.Load()
 	p.readers, p.following, p.backups = m.readers.Load(), m.following.Load(), nil
 	p.checkpoints, p.revisionTimes = p.checkpoints[:0], p.revisionTimes[:0]
+	p.expiredKeys = nil
 	clear(p.replies)
 	p.replies = p.replies[:0]
 	p.hasCursor = m.cursor != nil
@@ -303,6 +307,9 @@ func (p *Pending) Replies() []Reply { return p.replies }
 
 // LeaseCounts returns how many leases the batch has granted, renewed and ended.
 func (p *Pending) LeaseCounts() lease.Counts { return p.leases.Counts() }
+
+// ExpiredKeys returns examples of the keys that the batch has deleted because their leases expired.
+func (p *Pending) ExpiredKeys() [][]byte { return p.expiredKeys }
 
 // Changes returns the events of the batch in revision order, each exactly once (machine.M4).
 func (p *Pending) Changes() mvcc.Changes { return p.writer.Changes() }

@@ -235,6 +235,9 @@ func (w *Writer) Fill(a *store.Applied) {
 	a.LiveKeys, a.LiveBytes, a.Versions = w.counts.LiveKeys, w.counts.LiveBytes, w.counts.Versions
 }
 
+// Live returns the number and the size of the live keys, with the changes of this batch.
+func (w *Writer) Live() (keys, bytes int64) { return w.counts.LiveKeys, w.counts.LiveBytes }
+
 // WantPrevKV makes the Writer look up the previous version for every event of the batch, even if that takes a search.
 func (w *Writer) WantPrevKV() { w.wantPrevKV = true }
 

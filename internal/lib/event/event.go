@@ -1,0 +1,88 @@
+// Package event lets any part of a member report something that an operator will ask about later. Package record
+// stores the events.
+//
+// Use:
+//
+//	sink.Report(event.Unhealthy, "%v became unhealthy: %s", self, reason)
+package event
+
+import (
+	"fmt"
+
+	"holdfast/internal/lib/ident"
+)
+
+// Kind classifies an event. The texts are stored and scripts read them, so they never change.
+type Kind string
+
+// The kinds of events.
+const (
+	Started      Kind = "started"
+	Stopped      Kind = "stopped"
+	Failed       Kind = "failed"  // the member stopped itself after an error
+	Crashed      Kind = "crashed" // found at the next start
+	Elected      Kind = "elected"
+	Handover     Kind = "handover"
+	LeaderSeen   Kind = "leader-seen" // stands in for Elected if the winner's record is not available
+	Unhealthy    Kind = "unhealthy"
+	Healthy      Kind = "healthy"
+	LinkLost     Kind = "link-lost"
+	LinkRestored Kind = "link-restored"
+	AlarmRaised  Kind = "alarm-raised"
+	AlarmCleared Kind = "alarm-cleared"
+	Membership   Kind = "membership"
+	Quarantined  Kind = "quarantined"
+	Repaired     Kind = "repaired"
+	Snapshot     Kind = "snapshot"
+	Upgraded     Kind = "upgraded"
+	Backup       Kind = "backup"
+	Operation    Kind = "operation" // an administrator's call
+	Throttled    Kind = "throttled"
+	Refused      Kind = "refused"
+	Load         Kind = "load"
+	Slow         Kind = "slow"
+	Growth       Kind = "growth"
+	Watches      Kind = "watches"
+	Deletions    Kind = "deletions"
+	Expiries     Kind = "expiries"
+	RecordsLost  Kind = "records-lost"
+)
+
+// Event is something that has happened at this member just now. It must contain no value and no password.
+type Event struct {
+	Kind  Kind
+	What  Text           // a sentence without the full stop
+	Cause Text           // what follows "because"; may be zero
+	Peer  ident.MemberID // the other end of a link, or the previous leader
+	// Subject is set if several members may report the same event. It names what has changed, such as one alarm.
+	Subject string
+}
+
+// Text is a format with its arguments. The sink replaces each ident.MemberID among them by the member's name.
+type Text struct {
+	Format string
+	Args   []any
+}
+
+// Textf returns a Text.
+func Textf(format string, args ...any) Text { return Text{format, args} }
+
+// Election returns the Subject of the events about one member's leadership in one term.
+func Election(leader ident.MemberID, term ident.Term) string {
+	return fmt.Sprintf("leader %v %d", leader, term)
+}
+
+// A Sink takes events from any goroutine. It never blocks. A nil Sink drops them.
+type Sink func(Event)
+
+// Send passes e to the sink.
+func (s Sink) Send(e Event) {
+	if s != nil {
+		s(e)
+	}
+}
+
+// Report sends an event that consists of a kind and a sentence.
+func (s Sink) Report(kind Kind, format string, args ...any) {
+	s.Send(Event{Kind: kind, What: Text{format, args}})
+}
