@@ -31,6 +31,16 @@ type (
 	LeasesRequest          = pb.LeasesRequest
 	LeasesResponse         = pb.LeasesResponse
 	LeaseSummary           = pb.LeaseSummary
+	EventsRequest          = pb.EventsRequest
+	EventsResponse         = pb.EventsResponse
+	RecordedEvent          = pb.RecordedEvent
+	RecordGap              = pb.RecordGap
+	LoadRequest            = pb.LoadRequest
+	LoadResponse           = pb.LoadResponse
+	MemberRecord           = pb.MemberRecord
+	Period                 = pb.Period
+	CallTotals             = pb.CallTotals
+	ClientLoad             = pb.ClientLoad
 	BrowseClient           = pb.BrowseClient
 	Browse_LevelClient     = pb.Browse_LevelClient
 	Browse_SearchClient    = pb.Browse_SearchClient

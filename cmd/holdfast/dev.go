@@ -12,6 +12,7 @@ import (
 	"os/exec"
 	"os/signal"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -21,7 +22,9 @@ import (
 	"go.uber.org/zap"
 
 	"holdfast"
+	"holdfast/internal/cli/admin"
 	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/terminal"
 	"holdfast/internal/config"
 	"holdfast/internal/lib/parallel"
 	"holdfast/internal/lib/platform"
@@ -37,6 +40,7 @@ type devCluster struct {
 	basePortSet bool     // basePort was set by the user
 	serveFlags  []string // flags that every member gets
 	out         io.Writer
+	events      *admin.EventPrinter // nil unless out is a terminal
 
 	list      []*devMember
 	reserved  []net.Listener // reserved ports, so that no port is used twice
@@ -64,7 +68,7 @@ func devCommand() *cobra.Command {
 		Short: "Run a whole cluster on this machine, for trying things out",
 		Long: "Run a whole cluster on this machine, for trying things out. Ctrl-C stops it and removes what it has written, unless --dir is\n" +
 			"given. All members run in one process, or each in its own, so that it can be killed. Flags after -- go to every\n" +
-			"member.",
+			"member. At a terminal it prints the cluster's events instead of the members' warnings.",
 		Example: "  holdfast dev --members=3\n  holdfast dev --members=5 --processes --dir=cluster -- --log-level=info",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := cmdline.NormalizeFlags(cmd); err != nil {
@@ -72,6 +76,9 @@ func devCommand() *cobra.Command {
 			}
 			cmdline.IgnoreBrokenPipe()
 			d.serveFlags, d.out, d.basePortSet = args, cmd.OutOrStdout(), cmd.Flags().Changed("base-port")
+			if terminal.IsTerminal(d.out) {
+				d.events = &admin.EventPrinter{Command: cmd}
+			}
 			signals := []os.Signal{syscall.SIGTERM, syscall.SIGINT}
 			if !signal.Ignored(syscall.SIGHUP) { // for example by nohup
 				signals = append(signals, syscall.SIGHUP)
@@ -113,6 +120,7 @@ func (d *devCluster) run(ctx context.Context, stop func()) (err error) {
 			return d.fail("%v", err)
 		}
 	}
+	began := time.Now()
 	if err := d.start(ctx); err != nil {
 		if ctx.Err() != nil {
 			return nil
@@ -120,6 +128,9 @@ func (d *devCluster) run(ctx context.Context, stop func()) (err error) {
 		return d.fail("could not start the cluster: %v", err)
 	}
 	d.printReady()
+	if d.events != nil {
+		go d.printEvents(ctx, began)
+	}
 	if d.allExited = d.wait(ctx); d.allExited {
 		return d.fail("no member is left of those that this command has started")
 	}
@@ -201,12 +212,12 @@ func (d *devCluster) plan() error {
 		d.list = append(d.list, m)
 	}
 	for _, m := range d.list {
-		m.args = append([]string{
+		m.args = slices.Concat([]string{
 			"--name=" + m.name, "--data-dir=" + filepath.Join(d.dir, m.name+".holdfast"),
 			"--listen-client-urls=http://" + m.client, "--advertise-client-urls=http://" + m.client,
 			"--listen-peer-urls=http://" + m.peer, "--initial-advertise-peer-urls=http://" + m.peer,
-			"--initial-cluster=" + strings.Join(initial, ","), "--initial-cluster-token=holdfast-dev", "--log-level=warn",
-		}, d.serveFlags...)
+			"--initial-cluster=" + strings.Join(initial, ","), "--initial-cluster-token=holdfast-dev",
+		}, d.logFlags(), d.serveFlags)
 	}
 	return nil
 }

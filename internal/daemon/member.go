@@ -35,12 +35,14 @@ import (
 	"holdfast/internal/cluster/transport"
 	"holdfast/internal/config"
 	"holdfast/internal/daemon/wiring"
+	"holdfast/internal/feature/diagnose/record"
 	"holdfast/internal/feature/migrate/follow"
 	"holdfast/internal/lib/crypt"
 	"holdfast/internal/lib/directory"
 	"holdfast/internal/lib/memlimit"
 	"holdfast/internal/lib/metric"
 	"holdfast/internal/lib/tlsconf"
+	"holdfast/internal/state/machine"
 	"holdfast/internal/storage/datadir"
 )
 
@@ -95,6 +97,7 @@ type Member struct {
 	core       *wiring.Member // everything below the server
 	node       *node.Node     // the node of core
 	server     *server.Server
+	record     *record.Record
 	registry   *prometheus.Registry
 	keys       *crypt.Keyring // nil without --encryption-key
 
@@ -193,12 +196,13 @@ func start(ctx context.Context, c Config, o Options) (_ *Member, err error) {
 	m.env.Resolver = cmp.Or[discovery.Resolver](m.env.Resolver, net.DefaultResolver)
 	m.running, m.stopRunning = context.WithCancel(context.Background())
 	m.config.Derive()
+	m.record = record.New(m.config.Name)
 	m.config.FitMemory(memlimit.Limit())
 	m.logger.Info("sized the caches and limits from the available memory", zap.Int64("memory-bytes", m.config.MemoryBytes),
 		zap.Int64("answer-budget-bytes", m.config.AnswerBudgetBytes), zap.Int64("max-pending-bytes", m.config.MaxPendingBytes))
 	defer func() {
 		if err != nil {
-			m.shutdown(false)
+			m.shutdown(err)
 			err = explainOwner(m.explainRemoval(err), uint32(os.Geteuid()), m.config.DataDir, m.config.WALDir)
 		}
 	}()
@@ -258,6 +262,8 @@ func (m *Member) openCore(ctx context.Context, o Options) (err error) {
 		Sweeping:    o.Sweeping,
 		BeforeApply: m.env.BeforeApply,
 		Spilled:     m.env.Spilled,
+		Events:      m.record.Report,
+		OnApplied:   []func(*machine.Pending){m.recordExpiries},
 		Bootstrap:   func(dir *datadir.Dir) (wiring.Bootstrap, error) { return m.bootstrap(ctx, dir) },
 		Resume:      func(dir *datadir.Dir, d survey.Directory) (wiring.Bootstrap, error) { return m.enter(ctx, dir, d) },
 		Transport:   m.newTransport, AwaitKey: m.awaitPlugin(ctx), Opened: m.useScratch, Canceled: ctx.Err,
@@ -273,6 +279,7 @@ func (m *Member) openCore(ctx context.Context, o Options) (err error) {
 	}
 	m.watchKeys()
 	m.node = m.core.Node()
+	m.startRecord()
 	m.startup.setNode(m.node)
 	metric.Collect(m.registry, m.reportMetrics)
 	m.logIgnoredBootstrapFlags()
@@ -373,6 +380,7 @@ func (m *Member) serveClients() error {
 		RequireVersion: m.core.Versions().Require,
 		VersionStatus:  m.core.Versions().Status,
 		Audit:          m.core.Audit(),
+		Record:         m.record,
 		Archive:        m.core.History(),
 		Times:          m.core.Times(),
 		Writers:        m.node.Writers,
@@ -399,6 +407,7 @@ func (m *Member) serveClients() error {
 		Fail: m.node.Fail,
 	})
 	m.node.Peers.HandleCall(node.CallReport, func(ctx context.Context, _ string, _ []byte) ([]byte, error) { return m.report(ctx) })
+	m.node.Peers.HandleCall(node.CallRecord, m.server.RecordForPeer)
 	m.node.Peers.HandleCall(node.CallRenew, m.server.Renewer.RenewForPeer)
 	m.node.Peers.HandleCall(node.CallAssure, m.server.Renewer.AssureForPeer)
 	m.node.Peers.HandleCall(node.CallMayRenew, m.server.MayRenewForPeer)
@@ -411,6 +420,7 @@ func (m *Member) serveClients() error {
 	if err := m.addHTTPHandlers(); err != nil {
 		return err
 	}
+	m.recordChanges()
 	m.stopProbes()
 	m.servePorts()
 	return nil
@@ -502,7 +512,7 @@ func (m *Member) Close() error {
 		close(m.done)
 	}
 	m.mu.Unlock()
-	if !m.shutdown(failed == nil) {
+	if !m.shutdown(failed) {
 		return errors.Join(failed, ErrStillOpen)
 	}
 	return failed
@@ -511,7 +521,10 @@ func (m *Member) Close() error {
 // shutdown closes all parts and reports whether it has finished in time. The order matters. The server stops before the
 // node that answers its requests. The node transfers its leadership before the connections to the other members are
 // closed, and its goroutines end before the log and the store are closed. The directory is unlocked last.
-func (m *Member) shutdown(clean bool) (closed bool) {
+func (m *Member) shutdown(failure error) (closed bool) {
+	// The record is closed after the node, so that it has the handover. If a part hangs, it must still get the stop.
+	closeRecord := sync.OnceFunc(func() { m.record.Close(failure) })
+	defer closeRecord()
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
@@ -524,9 +537,10 @@ func (m *Member) shutdown(clean bool) (closed bool) {
 		if m.core != nil {
 			m.core.Stop()
 		}
+		closeRecord()
 		m.stopTransport()
 		if m.core != nil {
-			m.core.Close(clean)
+			m.core.Close(failure == nil)
 		}
 		m.keys.Close()
 	}()

@@ -30,7 +30,9 @@ func (m *Member) reportFacts(r metric.Report, quota int64) {
 	if at, ok := m.server.BackupTime(last.Mark); ok {
 		backup = float64(at.UnixMilli()) / 1000
 	}
-	r.Gauge("holdfast_backup_time_seconds", "When the cluster's last backup was stored, in seconds since 1970; 0 unless the client has told this member since its start.", backup)
+	r.Gauge("holdfast_backup_time_seconds",
+		"When the cluster's last backup was stored, in seconds since 1970; 0 unless the client has used this member.",
+		backup)
 	files, _ := os.ReadDir("/proc/self/fd") // none on a system without /proc
 	r.Gauge("os_fd_used", "Open files of the process.", float64(len(files)))
 	r.Gauge("os_fd_limit", "How many files the process may have open.", float64(filelimit.Total()))

@@ -104,6 +104,10 @@ func (m *Member) report(ctx context.Context) ([]byte, error) {
 	add(m.tls, false, m.config.CertFile)
 	add(m.peerTLS, true, m.config.PeerCertFile)
 	m.reportList(d)
+	backups, _ := m.record.Backups()
+	for _, at := range backups {
+		d.BackupTimes = append(d.BackupTimes, at.Unix())
+	}
 	return m.server.Report(ctx, d)
 }
 

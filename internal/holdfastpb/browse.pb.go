@@ -1003,6 +1003,7 @@ type SlowCall struct {
 	Client        string                 `protobuf:"bytes,4,opt,name=client,proto3" json:"client,omitempty"`   // its address
 	Request       string                 `protobuf:"bytes,5,opt,name=request,proto3" json:"request,omitempty"` // without values
 	Member        string                 `protobuf:"bytes,6,opt,name=member,proto3" json:"member,omitempty"`   // the name of the member that served it
+	User          string                 `protobuf:"bytes,7,opt,name=user,proto3" json:"user,omitempty"`       // empty without authentication
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1075,6 +1076,13 @@ func (x *SlowCall) GetRequest() string {
 func (x *SlowCall) GetMember() string {
 	if x != nil {
 		return x.Member
+	}
+	return ""
+}
+
+func (x *SlowCall) GetUser() string {
+	if x != nil {
+		return x.User
 	}
 	return ""
 }
@@ -1275,6 +1283,8 @@ type Point struct {
 	Disk          int64                  `protobuf:"varint,19,opt,name=disk,proto3" json:"disk,omitempty"`                         // bytes of the store
 	Live          int64                  `protobuf:"varint,20,opt,name=live,proto3" json:"live,omitempty"`                         // bytes of the latest keys and values
 	DiskFree      int64                  `protobuf:"varint,21,opt,name=disk_free,json=diskFree,proto3" json:"disk_free,omitempty"` // bytes
+	Errors        float64                `protobuf:"fixed64,22,opt,name=errors,proto3" json:"errors,omitempty"`                    // unary calls that failed
+	PeerP99       float64                `protobuf:"fixed64,23,opt,name=peer_p99,json=peerP99,proto3" json:"peer_p99,omitempty"`   // of round trips to the slowest peer
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1452,6 +1462,20 @@ func (x *Point) GetLive() int64 {
 func (x *Point) GetDiskFree() int64 {
 	if x != nil {
 		return x.DiskFree
+	}
+	return 0
+}
+
+func (x *Point) GetErrors() float64 {
+	if x != nil {
+		return x.Errors
+	}
+	return 0
+}
+
+func (x *Point) GetPeerP99() float64 {
+	if x != nil {
+		return x.PeerP99
 	}
 	return 0
 }
@@ -1916,6 +1940,859 @@ func (x *LeaseSummary) GetAllKeys() int64 {
 	return 0
 }
 
+type EventsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Since         int64                  `protobuf:"varint,1,opt,name=since,proto3" json:"since,omitempty"`
+	Until         int64                  `protobuf:"varint,2,opt,name=until,proto3" json:"until,omitempty"`         // 0 means no limit
+	Limit         int64                  `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`         // the newest so many: 1000 if it is 0, and at most 10000
+	Incidents     bool                   `protobuf:"varint,4,opt,name=incidents,proto3" json:"incidents,omitempty"` // only incidents
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EventsRequest) Reset() {
+	*x = EventsRequest{}
+	mi := &file_internal_holdfastpb_browse_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EventsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EventsRequest) ProtoMessage() {}
+
+func (x *EventsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_holdfastpb_browse_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EventsRequest.ProtoReflect.Descriptor instead.
+func (*EventsRequest) Descriptor() ([]byte, []int) {
+	return file_internal_holdfastpb_browse_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *EventsRequest) GetSince() int64 {
+	if x != nil {
+		return x.Since
+	}
+	return 0
+}
+
+func (x *EventsRequest) GetUntil() int64 {
+	if x != nil {
+		return x.Until
+	}
+	return 0
+}
+
+func (x *EventsRequest) GetLimit() int64 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
+func (x *EventsRequest) GetIncidents() bool {
+	if x != nil {
+		return x.Incidents
+	}
+	return false
+}
+
+type EventsResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Header        *ResponseHeader        `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
+	Events        []*RecordedEvent       `protobuf:"bytes,2,rep,name=events,proto3" json:"events,omitempty"` // the oldest first
+	More          bool                   `protobuf:"varint,3,opt,name=more,proto3" json:"more,omitempty"`    // the period has older events than these
+	Gaps          []*RecordGap           `protobuf:"bytes,4,rep,name=gaps,proto3" json:"gaps,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EventsResponse) Reset() {
+	*x = EventsResponse{}
+	mi := &file_internal_holdfastpb_browse_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EventsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EventsResponse) ProtoMessage() {}
+
+func (x *EventsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_holdfastpb_browse_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EventsResponse.ProtoReflect.Descriptor instead.
+func (*EventsResponse) Descriptor() ([]byte, []int) {
+	return file_internal_holdfastpb_browse_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *EventsResponse) GetHeader() *ResponseHeader {
+	if x != nil {
+		return x.Header
+	}
+	return nil
+}
+
+func (x *EventsResponse) GetEvents() []*RecordedEvent {
+	if x != nil {
+		return x.Events
+	}
+	return nil
+}
+
+func (x *EventsResponse) GetMore() bool {
+	if x != nil {
+		return x.More
+	}
+	return false
+}
+
+func (x *EventsResponse) GetGaps() []*RecordGap {
+	if x != nil {
+		return x.Gaps
+	}
+	return nil
+}
+
+// RecordedEvent is also the stored form of an event.
+type RecordedEvent struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Time          int64                  `protobuf:"varint,1,opt,name=time,proto3" json:"time,omitempty"` // by the clock of the member
+	Kind          string                 `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
+	Member        string                 `protobuf:"bytes,3,opt,name=member,proto3" json:"member,omitempty"` // the name of the member that recorded it
+	Text          string                 `protobuf:"bytes,4,opt,name=text,proto3" json:"text,omitempty"`     // a sentence without control characters; in a response it includes the cause
+	Cause         string                 `protobuf:"bytes,5,opt,name=cause,proto3" json:"cause,omitempty"`
+	Peer          string                 `protobuf:"bytes,6,opt,name=peer,proto3" json:"peer,omitempty"`          // the name of the other end of a link, or of the previous leader
+	Subject       string                 `protobuf:"bytes,7,opt,name=subject,proto3" json:"subject,omitempty"`    // the same in all members' events about one thing
+	Incident      bool                   `protobuf:"varint,8,opt,name=incident,proto3" json:"incident,omitempty"` // something went wrong; not stored
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecordedEvent) Reset() {
+	*x = RecordedEvent{}
+	mi := &file_internal_holdfastpb_browse_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecordedEvent) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecordedEvent) ProtoMessage() {}
+
+func (x *RecordedEvent) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_holdfastpb_browse_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecordedEvent.ProtoReflect.Descriptor instead.
+func (*RecordedEvent) Descriptor() ([]byte, []int) {
+	return file_internal_holdfastpb_browse_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *RecordedEvent) GetTime() int64 {
+	if x != nil {
+		return x.Time
+	}
+	return 0
+}
+
+func (x *RecordedEvent) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *RecordedEvent) GetMember() string {
+	if x != nil {
+		return x.Member
+	}
+	return ""
+}
+
+func (x *RecordedEvent) GetText() string {
+	if x != nil {
+		return x.Text
+	}
+	return ""
+}
+
+func (x *RecordedEvent) GetCause() string {
+	if x != nil {
+		return x.Cause
+	}
+	return ""
+}
+
+func (x *RecordedEvent) GetPeer() string {
+	if x != nil {
+		return x.Peer
+	}
+	return ""
+}
+
+func (x *RecordedEvent) GetSubject() string {
+	if x != nil {
+		return x.Subject
+	}
+	return ""
+}
+
+func (x *RecordedEvent) GetIncident() bool {
+	if x != nil {
+		return x.Incident
+	}
+	return false
+}
+
+// RecordGap says that a response lacks a member's record, or a part of it.
+type RecordGap struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Member        string                 `protobuf:"bytes,1,opt,name=member,proto3" json:"member,omitempty"`
+	Reason        string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
+	Silent        bool                   `protobuf:"varint,3,opt,name=silent,proto3" json:"silent,omitempty"` // the member could not be asked
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecordGap) Reset() {
+	*x = RecordGap{}
+	mi := &file_internal_holdfastpb_browse_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecordGap) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecordGap) ProtoMessage() {}
+
+func (x *RecordGap) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_holdfastpb_browse_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecordGap.ProtoReflect.Descriptor instead.
+func (*RecordGap) Descriptor() ([]byte, []int) {
+	return file_internal_holdfastpb_browse_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *RecordGap) GetMember() string {
+	if x != nil {
+		return x.Member
+	}
+	return ""
+}
+
+func (x *RecordGap) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *RecordGap) GetSilent() bool {
+	if x != nil {
+		return x.Silent
+	}
+	return false
+}
+
+type LoadRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Since         int64                  `protobuf:"varint,1,opt,name=since,proto3" json:"since,omitempty"`
+	Until         int64                  `protobuf:"varint,2,opt,name=until,proto3" json:"until,omitempty"`   // 0 means now
+	Points        int64                  `protobuf:"varint,3,opt,name=points,proto3" json:"points,omitempty"` // about so many for each member, at most 1000; with 0, the response has totals and clients instead
+	Prefix        []byte                 `protobuf:"bytes,4,opt,name=prefix,proto3" json:"prefix,omitempty"`  // only the clients of keys that begin with it
+	Limit         int64                  `protobuf:"varint,5,opt,name=limit,proto3" json:"limit,omitempty"`   // of clients and of slow calls: 20 if it is 0, and at most 1000
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LoadRequest) Reset() {
+	*x = LoadRequest{}
+	mi := &file_internal_holdfastpb_browse_proto_msgTypes[28]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LoadRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LoadRequest) ProtoMessage() {}
+
+func (x *LoadRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_holdfastpb_browse_proto_msgTypes[28]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LoadRequest.ProtoReflect.Descriptor instead.
+func (*LoadRequest) Descriptor() ([]byte, []int) {
+	return file_internal_holdfastpb_browse_proto_rawDescGZIP(), []int{28}
+}
+
+func (x *LoadRequest) GetSince() int64 {
+	if x != nil {
+		return x.Since
+	}
+	return 0
+}
+
+func (x *LoadRequest) GetUntil() int64 {
+	if x != nil {
+		return x.Until
+	}
+	return 0
+}
+
+func (x *LoadRequest) GetPoints() int64 {
+	if x != nil {
+		return x.Points
+	}
+	return 0
+}
+
+func (x *LoadRequest) GetPrefix() []byte {
+	if x != nil {
+		return x.Prefix
+	}
+	return nil
+}
+
+func (x *LoadRequest) GetLimit() int64 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
+type LoadResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Header        *ResponseHeader        `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
+	Since         int64                  `protobuf:"varint,2,opt,name=since,proto3" json:"since,omitempty"` // the period that the records cover; both are 0 if there are none
+	Until         int64                  `protobuf:"varint,3,opt,name=until,proto3" json:"until,omitempty"`
+	Step          int64                  `protobuf:"varint,4,opt,name=step,proto3" json:"step,omitempty"`      // milliseconds between two points
+	Members       []*MemberRecord        `protobuf:"bytes,5,rep,name=members,proto3" json:"members,omitempty"` // by name
+	Clients       []*ClientLoad          `protobuf:"bytes,6,rep,name=clients,proto3" json:"clients,omitempty"` // of all members, the heaviest first
+	Slowest       []*SlowCall            `protobuf:"bytes,7,rep,name=slowest,proto3" json:"slowest,omitempty"`
+	Gaps          []*RecordGap           `protobuf:"bytes,8,rep,name=gaps,proto3" json:"gaps,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LoadResponse) Reset() {
+	*x = LoadResponse{}
+	mi := &file_internal_holdfastpb_browse_proto_msgTypes[29]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LoadResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LoadResponse) ProtoMessage() {}
+
+func (x *LoadResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_holdfastpb_browse_proto_msgTypes[29]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LoadResponse.ProtoReflect.Descriptor instead.
+func (*LoadResponse) Descriptor() ([]byte, []int) {
+	return file_internal_holdfastpb_browse_proto_rawDescGZIP(), []int{29}
+}
+
+func (x *LoadResponse) GetHeader() *ResponseHeader {
+	if x != nil {
+		return x.Header
+	}
+	return nil
+}
+
+func (x *LoadResponse) GetSince() int64 {
+	if x != nil {
+		return x.Since
+	}
+	return 0
+}
+
+func (x *LoadResponse) GetUntil() int64 {
+	if x != nil {
+		return x.Until
+	}
+	return 0
+}
+
+func (x *LoadResponse) GetStep() int64 {
+	if x != nil {
+		return x.Step
+	}
+	return 0
+}
+
+func (x *LoadResponse) GetMembers() []*MemberRecord {
+	if x != nil {
+		return x.Members
+	}
+	return nil
+}
+
+func (x *LoadResponse) GetClients() []*ClientLoad {
+	if x != nil {
+		return x.Clients
+	}
+	return nil
+}
+
+func (x *LoadResponse) GetSlowest() []*SlowCall {
+	if x != nil {
+		return x.Slowest
+	}
+	return nil
+}
+
+func (x *LoadResponse) GetGaps() []*RecordGap {
+	if x != nil {
+		return x.Gaps
+	}
+	return nil
+}
+
+type MemberRecord struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	Points        []*Point               `protobuf:"bytes,3,rep,name=points,proto3" json:"points,omitempty"` // the oldest first
+	Total         *Period                `protobuf:"bytes,4,opt,name=total,proto3" json:"total,omitempty"`   // without clients and slow calls; missing if the member has no record of the period
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MemberRecord) Reset() {
+	*x = MemberRecord{}
+	mi := &file_internal_holdfastpb_browse_proto_msgTypes[30]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MemberRecord) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MemberRecord) ProtoMessage() {}
+
+func (x *MemberRecord) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_holdfastpb_browse_proto_msgTypes[30]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MemberRecord.ProtoReflect.Descriptor instead.
+func (*MemberRecord) Descriptor() ([]byte, []int) {
+	return file_internal_holdfastpb_browse_proto_rawDescGZIP(), []int{30}
+}
+
+func (x *MemberRecord) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *MemberRecord) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *MemberRecord) GetPoints() []*Point {
+	if x != nil {
+		return x.Points
+	}
+	return nil
+}
+
+func (x *MemberRecord) GetTotal() *Period {
+	if x != nil {
+		return x.Total
+	}
+	return nil
+}
+
+// Period is what one member did between two times. It is also the stored form. In a period of more than 10 seconds,
+// rates and medians are averages, each p99 is that of the worst 10 seconds, and sizes are the last ones.
+type Period struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Start         int64                  `protobuf:"varint,1,opt,name=start,proto3" json:"start,omitempty"`
+	Seconds       float64                `protobuf:"fixed64,2,opt,name=seconds,proto3" json:"seconds,omitempty"` // for how long the member ran in it
+	Point         *Point                 `protobuf:"bytes,3,opt,name=point,proto3" json:"point,omitempty"`       // its time is the end of the period
+	Calls         []*CallTotals          `protobuf:"bytes,4,rep,name=calls,proto3" json:"calls,omitempty"`
+	Clients       []*ClientLoad          `protobuf:"bytes,5,rep,name=clients,proto3" json:"clients,omitempty"`
+	Slowest       []*SlowCall            `protobuf:"bytes,6,rep,name=slowest,proto3" json:"slowest,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Period) Reset() {
+	*x = Period{}
+	mi := &file_internal_holdfastpb_browse_proto_msgTypes[31]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Period) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Period) ProtoMessage() {}
+
+func (x *Period) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_holdfastpb_browse_proto_msgTypes[31]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Period.ProtoReflect.Descriptor instead.
+func (*Period) Descriptor() ([]byte, []int) {
+	return file_internal_holdfastpb_browse_proto_rawDescGZIP(), []int{31}
+}
+
+func (x *Period) GetStart() int64 {
+	if x != nil {
+		return x.Start
+	}
+	return 0
+}
+
+func (x *Period) GetSeconds() float64 {
+	if x != nil {
+		return x.Seconds
+	}
+	return 0
+}
+
+func (x *Period) GetPoint() *Point {
+	if x != nil {
+		return x.Point
+	}
+	return nil
+}
+
+func (x *Period) GetCalls() []*CallTotals {
+	if x != nil {
+		return x.Calls
+	}
+	return nil
+}
+
+func (x *Period) GetClients() []*ClientLoad {
+	if x != nil {
+		return x.Clients
+	}
+	return nil
+}
+
+func (x *Period) GetSlowest() []*SlowCall {
+	if x != nil {
+		return x.Slowest
+	}
+	return nil
+}
+
+type CallTotals struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Kind          string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"` // range, put, delete, txn, lease or other
+	Calls         int64                  `protobuf:"varint,2,opt,name=calls,proto3" json:"calls,omitempty"`
+	Errors        int64                  `protobuf:"varint,3,opt,name=errors,proto3" json:"errors,omitempty"`
+	P99           float32                `protobuf:"fixed32,4,opt,name=p99,proto3" json:"p99,omitempty"` // in seconds
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CallTotals) Reset() {
+	*x = CallTotals{}
+	mi := &file_internal_holdfastpb_browse_proto_msgTypes[32]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CallTotals) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CallTotals) ProtoMessage() {}
+
+func (x *CallTotals) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_holdfastpb_browse_proto_msgTypes[32]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CallTotals.ProtoReflect.Descriptor instead.
+func (*CallTotals) Descriptor() ([]byte, []int) {
+	return file_internal_holdfastpb_browse_proto_rawDescGZIP(), []int{32}
+}
+
+func (x *CallTotals) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *CallTotals) GetCalls() int64 {
+	if x != nil {
+		return x.Calls
+	}
+	return 0
+}
+
+func (x *CallTotals) GetErrors() int64 {
+	if x != nil {
+		return x.Errors
+	}
+	return 0
+}
+
+func (x *CallTotals) GetP99() float32 {
+	if x != nil {
+		return x.P99
+	}
+	return 0
+}
+
+// ClientLoad has the totals of similar calls. They are estimates if the member served hundreds of calls a second.
+type ClientLoad struct {
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	Method           string                 `protobuf:"bytes,1,opt,name=method,proto3" json:"method,omitempty"` // such as Put; List for a Range of several keys; LeaseExpiry; empty for several methods
+	User             string                 `protobuf:"bytes,2,opt,name=user,proto3" json:"user,omitempty"`
+	Address          string                 `protobuf:"bytes,3,opt,name=address,proto3" json:"address,omitempty"` // without the port
+	Key              []byte                 `protobuf:"bytes,4,opt,name=key,proto3" json:"key,omitempty"`         // empty for calls without a key
+	Below            bool                   `protobuf:"varint,5,opt,name=below,proto3" json:"below,omitempty"`    // key is a prefix
+	SeveralUsers     bool                   `protobuf:"varint,6,opt,name=several_users,json=severalUsers,proto3" json:"several_users,omitempty"`
+	SeveralAddresses bool                   `protobuf:"varint,7,opt,name=several_addresses,json=severalAddresses,proto3" json:"several_addresses,omitempty"`
+	Calls            float32                `protobuf:"fixed32,8,opt,name=calls,proto3" json:"calls,omitempty"`
+	Errors           float32                `protobuf:"fixed32,9,opt,name=errors,proto3" json:"errors,omitempty"`
+	Bytes            float32                `protobuf:"fixed32,10,opt,name=bytes,proto3" json:"bytes,omitempty"`                                   // of requests and responses
+	Seconds          float32                `protobuf:"fixed32,11,opt,name=seconds,proto3" json:"seconds,omitempty"`                               // the sum of the calls' durations
+	Deleted          float32                `protobuf:"fixed32,12,opt,name=deleted,proto3" json:"deleted,omitempty"`                               // keys
+	AddedBytes       float32                `protobuf:"fixed32,13,opt,name=added_bytes,json=addedBytes,proto3" json:"added_bytes,omitempty"`       // to the live keys and values; may be negative
+	WatchSeconds     float32                `protobuf:"fixed32,14,opt,name=watch_seconds,json=watchSeconds,proto3" json:"watch_seconds,omitempty"` // open watches, multiplied by the time
+	Refused          float32                `protobuf:"fixed32,15,opt,name=refused,proto3" json:"refused,omitempty"`                               // those of the errors that were for lack of space, memory or another resource
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *ClientLoad) Reset() {
+	*x = ClientLoad{}
+	mi := &file_internal_holdfastpb_browse_proto_msgTypes[33]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ClientLoad) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ClientLoad) ProtoMessage() {}
+
+func (x *ClientLoad) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_holdfastpb_browse_proto_msgTypes[33]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ClientLoad.ProtoReflect.Descriptor instead.
+func (*ClientLoad) Descriptor() ([]byte, []int) {
+	return file_internal_holdfastpb_browse_proto_rawDescGZIP(), []int{33}
+}
+
+func (x *ClientLoad) GetMethod() string {
+	if x != nil {
+		return x.Method
+	}
+	return ""
+}
+
+func (x *ClientLoad) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
+}
+
+func (x *ClientLoad) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
+func (x *ClientLoad) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *ClientLoad) GetBelow() bool {
+	if x != nil {
+		return x.Below
+	}
+	return false
+}
+
+func (x *ClientLoad) GetSeveralUsers() bool {
+	if x != nil {
+		return x.SeveralUsers
+	}
+	return false
+}
+
+func (x *ClientLoad) GetSeveralAddresses() bool {
+	if x != nil {
+		return x.SeveralAddresses
+	}
+	return false
+}
+
+func (x *ClientLoad) GetCalls() float32 {
+	if x != nil {
+		return x.Calls
+	}
+	return 0
+}
+
+func (x *ClientLoad) GetErrors() float32 {
+	if x != nil {
+		return x.Errors
+	}
+	return 0
+}
+
+func (x *ClientLoad) GetBytes() float32 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *ClientLoad) GetSeconds() float32 {
+	if x != nil {
+		return x.Seconds
+	}
+	return 0
+}
+
+func (x *ClientLoad) GetDeleted() float32 {
+	if x != nil {
+		return x.Deleted
+	}
+	return 0
+}
+
+func (x *ClientLoad) GetAddedBytes() float32 {
+	if x != nil {
+		return x.AddedBytes
+	}
+	return 0
+}
+
+func (x *ClientLoad) GetWatchSeconds() float32 {
+	if x != nil {
+		return x.WatchSeconds
+	}
+	return 0
+}
+
+func (x *ClientLoad) GetRefused() float32 {
+	if x != nil {
+		return x.Refused
+	}
+	return 0
+}
+
 var File_internal_holdfastpb_browse_proto protoreflect.FileDescriptor
 
 const file_internal_holdfastpb_browse_proto_rawDesc = "" +
@@ -1995,14 +2872,15 @@ const file_internal_holdfastpb_browse_proto_rawDesc = "" +
 	"\x04Busy\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\fR\x04name\x12\x14\n" +
 	"\x05below\x18\x02 \x01(\bR\x05below\x12\x12\n" +
-	"\x04rate\x18\x03 \x01(\x01R\x04rate\"\x9a\x01\n" +
+	"\x04rate\x18\x03 \x01(\x01R\x04rate\"\xae\x01\n" +
 	"\bSlowCall\x12\x12\n" +
 	"\x04time\x18\x01 \x01(\x03R\x04time\x12\x18\n" +
 	"\aseconds\x18\x02 \x01(\x01R\aseconds\x12\x16\n" +
 	"\x06method\x18\x03 \x01(\tR\x06method\x12\x16\n" +
 	"\x06client\x18\x04 \x01(\tR\x06client\x12\x18\n" +
 	"\arequest\x18\x05 \x01(\tR\arequest\x12\x16\n" +
-	"\x06member\x18\x06 \x01(\tR\x06member\"n\n" +
+	"\x06member\x18\x06 \x01(\tR\x06member\x12\x12\n" +
+	"\x04user\x18\a \x01(\tR\x04user\"n\n" +
 	"\n" +
 	"MemberLoad\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
@@ -2014,7 +2892,7 @@ const file_internal_holdfastpb_browse_proto_rawDesc = "" +
 	"\x0fFiguresResponse\x123\n" +
 	"\x06header\x18\x01 \x01(\v2\x1b.holdfast.v1.ResponseHeaderR\x06header\x12\x18\n" +
 	"\aseconds\x18\x02 \x01(\x01R\aseconds\x12*\n" +
-	"\x06points\x18\x03 \x03(\v2\x12.holdfast.v1.PointR\x06points\"\x98\x04\n" +
+	"\x06points\x18\x03 \x03(\v2\x12.holdfast.v1.PointR\x06points\"\xcb\x04\n" +
 	"\x05Point\x12\x12\n" +
 	"\x04time\x18\x01 \x01(\x03R\x04time\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x03R\brevision\x12\x16\n" +
@@ -2039,7 +2917,9 @@ const file_internal_holdfastpb_browse_proto_rawDesc = "" +
 	"\bwatchers\x18\x12 \x01(\x03R\bwatchers\x12\x12\n" +
 	"\x04disk\x18\x13 \x01(\x03R\x04disk\x12\x12\n" +
 	"\x04live\x18\x14 \x01(\x03R\x04live\x12\x1b\n" +
-	"\tdisk_free\x18\x15 \x01(\x03R\bdiskFree\"S\n" +
+	"\tdisk_free\x18\x15 \x01(\x03R\bdiskFree\x12\x16\n" +
+	"\x06errors\x18\x16 \x01(\x01R\x06errors\x12\x19\n" +
+	"\bpeer_p99\x18\x17 \x01(\x01R\apeerP99\"S\n" +
 	"\rQueuesRequest\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\fR\x06prefix\x12\x14\n" +
 	"\x05after\x18\x02 \x01(\fR\x05after\x12\x14\n" +
@@ -2078,13 +2958,90 @@ const file_internal_holdfastpb_browse_proto_rawDesc = "" +
 	"\x03ttl\x18\x02 \x01(\x03R\x03ttl\x12\x18\n" +
 	"\aseconds\x18\x03 \x01(\x03R\aseconds\x12\x12\n" +
 	"\x04keys\x18\x04 \x03(\fR\x04keys\x12\x19\n" +
-	"\ball_keys\x18\x05 \x01(\x03R\aallKeys2\xa3\x04\n" +
+	"\ball_keys\x18\x05 \x01(\x03R\aallKeys\"o\n" +
+	"\rEventsRequest\x12\x14\n" +
+	"\x05since\x18\x01 \x01(\x03R\x05since\x12\x14\n" +
+	"\x05until\x18\x02 \x01(\x03R\x05until\x12\x14\n" +
+	"\x05limit\x18\x03 \x01(\x03R\x05limit\x12\x1c\n" +
+	"\tincidents\x18\x04 \x01(\bR\tincidents\"\xb9\x01\n" +
+	"\x0eEventsResponse\x123\n" +
+	"\x06header\x18\x01 \x01(\v2\x1b.holdfast.v1.ResponseHeaderR\x06header\x122\n" +
+	"\x06events\x18\x02 \x03(\v2\x1a.holdfast.v1.RecordedEventR\x06events\x12\x12\n" +
+	"\x04more\x18\x03 \x01(\bR\x04more\x12*\n" +
+	"\x04gaps\x18\x04 \x03(\v2\x16.holdfast.v1.RecordGapR\x04gaps\"\xc3\x01\n" +
+	"\rRecordedEvent\x12\x12\n" +
+	"\x04time\x18\x01 \x01(\x03R\x04time\x12\x12\n" +
+	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x16\n" +
+	"\x06member\x18\x03 \x01(\tR\x06member\x12\x12\n" +
+	"\x04text\x18\x04 \x01(\tR\x04text\x12\x14\n" +
+	"\x05cause\x18\x05 \x01(\tR\x05cause\x12\x12\n" +
+	"\x04peer\x18\x06 \x01(\tR\x04peer\x12\x18\n" +
+	"\asubject\x18\a \x01(\tR\asubject\x12\x1a\n" +
+	"\bincident\x18\b \x01(\bR\bincident\"S\n" +
+	"\tRecordGap\x12\x16\n" +
+	"\x06member\x18\x01 \x01(\tR\x06member\x12\x16\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x16\n" +
+	"\x06silent\x18\x03 \x01(\bR\x06silent\"\x7f\n" +
+	"\vLoadRequest\x12\x14\n" +
+	"\x05since\x18\x01 \x01(\x03R\x05since\x12\x14\n" +
+	"\x05until\x18\x02 \x01(\x03R\x05until\x12\x16\n" +
+	"\x06points\x18\x03 \x01(\x03R\x06points\x12\x16\n" +
+	"\x06prefix\x18\x04 \x01(\fR\x06prefix\x12\x14\n" +
+	"\x05limit\x18\x05 \x01(\x03R\x05limit\"\xc8\x02\n" +
+	"\fLoadResponse\x123\n" +
+	"\x06header\x18\x01 \x01(\v2\x1b.holdfast.v1.ResponseHeaderR\x06header\x12\x14\n" +
+	"\x05since\x18\x02 \x01(\x03R\x05since\x12\x14\n" +
+	"\x05until\x18\x03 \x01(\x03R\x05until\x12\x12\n" +
+	"\x04step\x18\x04 \x01(\x03R\x04step\x123\n" +
+	"\amembers\x18\x05 \x03(\v2\x19.holdfast.v1.MemberRecordR\amembers\x121\n" +
+	"\aclients\x18\x06 \x03(\v2\x17.holdfast.v1.ClientLoadR\aclients\x12/\n" +
+	"\aslowest\x18\a \x03(\v2\x15.holdfast.v1.SlowCallR\aslowest\x12*\n" +
+	"\x04gaps\x18\b \x03(\v2\x16.holdfast.v1.RecordGapR\x04gaps\"\x89\x01\n" +
+	"\fMemberRecord\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12*\n" +
+	"\x06points\x18\x03 \x03(\v2\x12.holdfast.v1.PointR\x06points\x12)\n" +
+	"\x05total\x18\x04 \x01(\v2\x13.holdfast.v1.PeriodR\x05total\"\xf5\x01\n" +
+	"\x06Period\x12\x14\n" +
+	"\x05start\x18\x01 \x01(\x03R\x05start\x12\x18\n" +
+	"\aseconds\x18\x02 \x01(\x01R\aseconds\x12(\n" +
+	"\x05point\x18\x03 \x01(\v2\x12.holdfast.v1.PointR\x05point\x12-\n" +
+	"\x05calls\x18\x04 \x03(\v2\x17.holdfast.v1.CallTotalsR\x05calls\x121\n" +
+	"\aclients\x18\x05 \x03(\v2\x17.holdfast.v1.ClientLoadR\aclients\x12/\n" +
+	"\aslowest\x18\x06 \x03(\v2\x15.holdfast.v1.SlowCallR\aslowest\"`\n" +
+	"\n" +
+	"CallTotals\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x14\n" +
+	"\x05calls\x18\x02 \x01(\x03R\x05calls\x12\x16\n" +
+	"\x06errors\x18\x03 \x01(\x03R\x06errors\x12\x10\n" +
+	"\x03p99\x18\x04 \x01(\x02R\x03p99\"\xa4\x03\n" +
+	"\n" +
+	"ClientLoad\x12\x16\n" +
+	"\x06method\x18\x01 \x01(\tR\x06method\x12\x12\n" +
+	"\x04user\x18\x02 \x01(\tR\x04user\x12\x18\n" +
+	"\aaddress\x18\x03 \x01(\tR\aaddress\x12\x10\n" +
+	"\x03key\x18\x04 \x01(\fR\x03key\x12\x14\n" +
+	"\x05below\x18\x05 \x01(\bR\x05below\x12#\n" +
+	"\rseveral_users\x18\x06 \x01(\bR\fseveralUsers\x12+\n" +
+	"\x11several_addresses\x18\a \x01(\bR\x10severalAddresses\x12\x14\n" +
+	"\x05calls\x18\b \x01(\x02R\x05calls\x12\x16\n" +
+	"\x06errors\x18\t \x01(\x02R\x06errors\x12\x14\n" +
+	"\x05bytes\x18\n" +
+	" \x01(\x02R\x05bytes\x12\x18\n" +
+	"\aseconds\x18\v \x01(\x02R\aseconds\x12\x18\n" +
+	"\adeleted\x18\f \x01(\x02R\adeleted\x12\x1f\n" +
+	"\vadded_bytes\x18\r \x01(\x02R\n" +
+	"addedBytes\x12#\n" +
+	"\rwatch_seconds\x18\x0e \x01(\x02R\fwatchSeconds\x12\x18\n" +
+	"\arefused\x18\x0f \x01(\x02R\arefused2\xa3\x05\n" +
 	"\x06Browse\x12@\n" +
 	"\x05Level\x12\x19.holdfast.v1.LevelRequest\x1a\x1a.holdfast.v1.LevelResponse0\x01\x12C\n" +
 	"\x06Search\x12\x1a.holdfast.v1.SearchRequest\x1a\x1b.holdfast.v1.SearchResponse0\x01\x12F\n" +
 	"\aLargest\x12\x1b.holdfast.v1.LargestRequest\x1a\x1c.holdfast.v1.LargestResponse0\x01\x12D\n" +
 	"\aBusiest\x12\x1b.holdfast.v1.BusiestRequest\x1a\x1c.holdfast.v1.BusiestResponse\x12D\n" +
 	"\aFigures\x12\x1b.holdfast.v1.FiguresRequest\x1a\x1c.holdfast.v1.FiguresResponse\x12A\n" +
+	"\x06Events\x12\x1a.holdfast.v1.EventsRequest\x1a\x1b.holdfast.v1.EventsResponse\x12;\n" +
+	"\x04Load\x12\x18.holdfast.v1.LoadRequest\x1a\x19.holdfast.v1.LoadResponse\x12A\n" +
 	"\x06Queues\x12\x1a.holdfast.v1.QueuesRequest\x1a\x1b.holdfast.v1.QueuesResponse\x12A\n" +
 	"\x06Leases\x12\x1a.holdfast.v1.LeasesRequest\x1a\x1b.holdfast.v1.LeasesResponse\x128\n" +
 	"\x03Can\x12\x17.holdfast.v1.CanRequest\x1a\x18.holdfast.v1.CanResponseB\x1eZ\x1choldfast/internal/holdfastpbb\x06proto3"
@@ -2102,7 +3059,7 @@ func file_internal_holdfastpb_browse_proto_rawDescGZIP() []byte {
 }
 
 var file_internal_holdfastpb_browse_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_internal_holdfastpb_browse_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
+var file_internal_holdfastpb_browse_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
 var file_internal_holdfastpb_browse_proto_goTypes = []any{
 	(LeasesRequest_Order)(0), // 0: holdfast.v1.LeasesRequest.Order
 	(*LevelRequest)(nil),     // 1: holdfast.v1.LevelRequest
@@ -2129,52 +3086,80 @@ var file_internal_holdfastpb_browse_proto_goTypes = []any{
 	(*LeasesRequest)(nil),    // 22: holdfast.v1.LeasesRequest
 	(*LeasesResponse)(nil),   // 23: holdfast.v1.LeasesResponse
 	(*LeaseSummary)(nil),     // 24: holdfast.v1.LeaseSummary
-	(*ResponseHeader)(nil),   // 25: holdfast.v1.ResponseHeader
+	(*EventsRequest)(nil),    // 25: holdfast.v1.EventsRequest
+	(*EventsResponse)(nil),   // 26: holdfast.v1.EventsResponse
+	(*RecordedEvent)(nil),    // 27: holdfast.v1.RecordedEvent
+	(*RecordGap)(nil),        // 28: holdfast.v1.RecordGap
+	(*LoadRequest)(nil),      // 29: holdfast.v1.LoadRequest
+	(*LoadResponse)(nil),     // 30: holdfast.v1.LoadResponse
+	(*MemberRecord)(nil),     // 31: holdfast.v1.MemberRecord
+	(*Period)(nil),           // 32: holdfast.v1.Period
+	(*CallTotals)(nil),       // 33: holdfast.v1.CallTotals
+	(*ClientLoad)(nil),       // 34: holdfast.v1.ClientLoad
+	(*ResponseHeader)(nil),   // 35: holdfast.v1.ResponseHeader
 }
 var file_internal_holdfastpb_browse_proto_depIdxs = []int32{
-	25, // 0: holdfast.v1.LevelResponse.header:type_name -> holdfast.v1.ResponseHeader
+	35, // 0: holdfast.v1.LevelResponse.header:type_name -> holdfast.v1.ResponseHeader
 	3,  // 1: holdfast.v1.LevelResponse.names:type_name -> holdfast.v1.Name
-	25, // 2: holdfast.v1.SearchResponse.header:type_name -> holdfast.v1.ResponseHeader
+	35, // 2: holdfast.v1.SearchResponse.header:type_name -> holdfast.v1.ResponseHeader
 	3,  // 3: holdfast.v1.SearchResponse.keys:type_name -> holdfast.v1.Name
-	25, // 4: holdfast.v1.LargestResponse.header:type_name -> holdfast.v1.ResponseHeader
+	35, // 4: holdfast.v1.LargestResponse.header:type_name -> holdfast.v1.ResponseHeader
 	3,  // 5: holdfast.v1.LargestResponse.prefixes:type_name -> holdfast.v1.Name
 	3,  // 6: holdfast.v1.LargestResponse.values:type_name -> holdfast.v1.Name
-	25, // 7: holdfast.v1.CanResponse.header:type_name -> holdfast.v1.ResponseHeader
-	25, // 8: holdfast.v1.BusiestResponse.header:type_name -> holdfast.v1.ResponseHeader
+	35, // 7: holdfast.v1.CanResponse.header:type_name -> holdfast.v1.ResponseHeader
+	35, // 8: holdfast.v1.BusiestResponse.header:type_name -> holdfast.v1.ResponseHeader
 	12, // 9: holdfast.v1.BusiestResponse.written:type_name -> holdfast.v1.Busy
 	12, // 10: holdfast.v1.BusiestResponse.read:type_name -> holdfast.v1.Busy
 	13, // 11: holdfast.v1.BusiestResponse.slowest:type_name -> holdfast.v1.SlowCall
 	14, // 12: holdfast.v1.BusiestResponse.members:type_name -> holdfast.v1.MemberLoad
 	17, // 13: holdfast.v1.MemberLoad.now:type_name -> holdfast.v1.Point
-	25, // 14: holdfast.v1.FiguresResponse.header:type_name -> holdfast.v1.ResponseHeader
+	35, // 14: holdfast.v1.FiguresResponse.header:type_name -> holdfast.v1.ResponseHeader
 	17, // 15: holdfast.v1.FiguresResponse.points:type_name -> holdfast.v1.Point
-	25, // 16: holdfast.v1.QueuesResponse.header:type_name -> holdfast.v1.ResponseHeader
+	35, // 16: holdfast.v1.QueuesResponse.header:type_name -> holdfast.v1.ResponseHeader
 	20, // 17: holdfast.v1.QueuesResponse.queues:type_name -> holdfast.v1.Queue
 	21, // 18: holdfast.v1.Queue.contenders:type_name -> holdfast.v1.Contender
 	0,  // 19: holdfast.v1.LeasesRequest.order:type_name -> holdfast.v1.LeasesRequest.Order
-	25, // 20: holdfast.v1.LeasesResponse.header:type_name -> holdfast.v1.ResponseHeader
+	35, // 20: holdfast.v1.LeasesResponse.header:type_name -> holdfast.v1.ResponseHeader
 	24, // 21: holdfast.v1.LeasesResponse.leases:type_name -> holdfast.v1.LeaseSummary
-	1,  // 22: holdfast.v1.Browse.Level:input_type -> holdfast.v1.LevelRequest
-	4,  // 23: holdfast.v1.Browse.Search:input_type -> holdfast.v1.SearchRequest
-	6,  // 24: holdfast.v1.Browse.Largest:input_type -> holdfast.v1.LargestRequest
-	10, // 25: holdfast.v1.Browse.Busiest:input_type -> holdfast.v1.BusiestRequest
-	15, // 26: holdfast.v1.Browse.Figures:input_type -> holdfast.v1.FiguresRequest
-	18, // 27: holdfast.v1.Browse.Queues:input_type -> holdfast.v1.QueuesRequest
-	22, // 28: holdfast.v1.Browse.Leases:input_type -> holdfast.v1.LeasesRequest
-	8,  // 29: holdfast.v1.Browse.Can:input_type -> holdfast.v1.CanRequest
-	2,  // 30: holdfast.v1.Browse.Level:output_type -> holdfast.v1.LevelResponse
-	5,  // 31: holdfast.v1.Browse.Search:output_type -> holdfast.v1.SearchResponse
-	7,  // 32: holdfast.v1.Browse.Largest:output_type -> holdfast.v1.LargestResponse
-	11, // 33: holdfast.v1.Browse.Busiest:output_type -> holdfast.v1.BusiestResponse
-	16, // 34: holdfast.v1.Browse.Figures:output_type -> holdfast.v1.FiguresResponse
-	19, // 35: holdfast.v1.Browse.Queues:output_type -> holdfast.v1.QueuesResponse
-	23, // 36: holdfast.v1.Browse.Leases:output_type -> holdfast.v1.LeasesResponse
-	9,  // 37: holdfast.v1.Browse.Can:output_type -> holdfast.v1.CanResponse
-	30, // [30:38] is the sub-list for method output_type
-	22, // [22:30] is the sub-list for method input_type
-	22, // [22:22] is the sub-list for extension type_name
-	22, // [22:22] is the sub-list for extension extendee
-	0,  // [0:22] is the sub-list for field type_name
+	35, // 22: holdfast.v1.EventsResponse.header:type_name -> holdfast.v1.ResponseHeader
+	27, // 23: holdfast.v1.EventsResponse.events:type_name -> holdfast.v1.RecordedEvent
+	28, // 24: holdfast.v1.EventsResponse.gaps:type_name -> holdfast.v1.RecordGap
+	35, // 25: holdfast.v1.LoadResponse.header:type_name -> holdfast.v1.ResponseHeader
+	31, // 26: holdfast.v1.LoadResponse.members:type_name -> holdfast.v1.MemberRecord
+	34, // 27: holdfast.v1.LoadResponse.clients:type_name -> holdfast.v1.ClientLoad
+	13, // 28: holdfast.v1.LoadResponse.slowest:type_name -> holdfast.v1.SlowCall
+	28, // 29: holdfast.v1.LoadResponse.gaps:type_name -> holdfast.v1.RecordGap
+	17, // 30: holdfast.v1.MemberRecord.points:type_name -> holdfast.v1.Point
+	32, // 31: holdfast.v1.MemberRecord.total:type_name -> holdfast.v1.Period
+	17, // 32: holdfast.v1.Period.point:type_name -> holdfast.v1.Point
+	33, // 33: holdfast.v1.Period.calls:type_name -> holdfast.v1.CallTotals
+	34, // 34: holdfast.v1.Period.clients:type_name -> holdfast.v1.ClientLoad
+	13, // 35: holdfast.v1.Period.slowest:type_name -> holdfast.v1.SlowCall
+	1,  // 36: holdfast.v1.Browse.Level:input_type -> holdfast.v1.LevelRequest
+	4,  // 37: holdfast.v1.Browse.Search:input_type -> holdfast.v1.SearchRequest
+	6,  // 38: holdfast.v1.Browse.Largest:input_type -> holdfast.v1.LargestRequest
+	10, // 39: holdfast.v1.Browse.Busiest:input_type -> holdfast.v1.BusiestRequest
+	15, // 40: holdfast.v1.Browse.Figures:input_type -> holdfast.v1.FiguresRequest
+	25, // 41: holdfast.v1.Browse.Events:input_type -> holdfast.v1.EventsRequest
+	29, // 42: holdfast.v1.Browse.Load:input_type -> holdfast.v1.LoadRequest
+	18, // 43: holdfast.v1.Browse.Queues:input_type -> holdfast.v1.QueuesRequest
+	22, // 44: holdfast.v1.Browse.Leases:input_type -> holdfast.v1.LeasesRequest
+	8,  // 45: holdfast.v1.Browse.Can:input_type -> holdfast.v1.CanRequest
+	2,  // 46: holdfast.v1.Browse.Level:output_type -> holdfast.v1.LevelResponse
+	5,  // 47: holdfast.v1.Browse.Search:output_type -> holdfast.v1.SearchResponse
+	7,  // 48: holdfast.v1.Browse.Largest:output_type -> holdfast.v1.LargestResponse
+	11, // 49: holdfast.v1.Browse.Busiest:output_type -> holdfast.v1.BusiestResponse
+	16, // 50: holdfast.v1.Browse.Figures:output_type -> holdfast.v1.FiguresResponse
+	26, // 51: holdfast.v1.Browse.Events:output_type -> holdfast.v1.EventsResponse
+	30, // 52: holdfast.v1.Browse.Load:output_type -> holdfast.v1.LoadResponse
+	19, // 53: holdfast.v1.Browse.Queues:output_type -> holdfast.v1.QueuesResponse
+	23, // 54: holdfast.v1.Browse.Leases:output_type -> holdfast.v1.LeasesResponse
+	9,  // 55: holdfast.v1.Browse.Can:output_type -> holdfast.v1.CanResponse
+	46, // [46:56] is the sub-list for method output_type
+	36, // [36:46] is the sub-list for method input_type
+	36, // [36:36] is the sub-list for extension type_name
+	36, // [36:36] is the sub-list for extension extendee
+	0,  // [0:36] is the sub-list for field type_name
 }
 
 func init() { file_internal_holdfastpb_browse_proto_init() }
@@ -2189,7 +3174,7 @@ func file_internal_holdfastpb_browse_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_internal_holdfastpb_browse_proto_rawDesc), len(file_internal_holdfastpb_browse_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   24,
+			NumMessages:   34,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -27,6 +27,8 @@ const (
 	Browse_Largest_FullMethodName = "/holdfast.v1.Browse/Largest"
 	Browse_Busiest_FullMethodName = "/holdfast.v1.Browse/Busiest"
 	Browse_Figures_FullMethodName = "/holdfast.v1.Browse/Figures"
+	Browse_Events_FullMethodName  = "/holdfast.v1.Browse/Events"
+	Browse_Load_FullMethodName    = "/holdfast.v1.Browse/Load"
 	Browse_Queues_FullMethodName  = "/holdfast.v1.Browse/Queues"
 	Browse_Leases_FullMethodName  = "/holdfast.v1.Browse/Leases"
 	Browse_Can_FullMethodName     = "/holdfast.v1.Browse/Can"
@@ -52,6 +54,12 @@ type BrowseClient interface {
 	Busiest(ctx context.Context, in *BusiestRequest, opts ...grpc.CallOption) (*BusiestResponse, error)
 	// Figures returns this member's metrics for the last hour.
 	Figures(ctx context.Context, in *FiguresRequest, opts ...grpc.CallOption) (*FiguresResponse, error)
+	// Events returns what has happened in a period, from the records of all members that answer. It is for the role
+	// root, and needs no quorum.
+	Events(ctx context.Context, in *EventsRequest, opts ...grpc.CallOption) (*EventsResponse, error)
+	// Load returns the metrics of all members that answer for a period, or the clients that caused the load. Only the
+	// role root gets users, addresses and slow calls. It needs no quorum.
+	Load(ctx context.Context, in *LoadRequest, opts ...grpc.CallOption) (*LoadResponse, error)
 	// Queues returns the locks and elections, with their holders and waiters.
 	Queues(ctx context.Context, in *QueuesRequest, opts ...grpc.CallOption) (*QueuesResponse, error)
 	// Leases returns one page of the leases. A caller who may not read all keys gets the leases of the keys that it may read.
@@ -146,6 +154,26 @@ func (c *browseClient) Figures(ctx context.Context, in *FiguresRequest, opts ...
 	return out, nil
 }
 
+func (c *browseClient) Events(ctx context.Context, in *EventsRequest, opts ...grpc.CallOption) (*EventsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(EventsResponse)
+	err := c.cc.Invoke(ctx, Browse_Events_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *browseClient) Load(ctx context.Context, in *LoadRequest, opts ...grpc.CallOption) (*LoadResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(LoadResponse)
+	err := c.cc.Invoke(ctx, Browse_Load_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *browseClient) Queues(ctx context.Context, in *QueuesRequest, opts ...grpc.CallOption) (*QueuesResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(QueuesResponse)
@@ -196,6 +224,12 @@ type BrowseServer interface {
 	Busiest(context.Context, *BusiestRequest) (*BusiestResponse, error)
 	// Figures returns this member's metrics for the last hour.
 	Figures(context.Context, *FiguresRequest) (*FiguresResponse, error)
+	// Events returns what has happened in a period, from the records of all members that answer. It is for the role
+	// root, and needs no quorum.
+	Events(context.Context, *EventsRequest) (*EventsResponse, error)
+	// Load returns the metrics of all members that answer for a period, or the clients that caused the load. Only the
+	// role root gets users, addresses and slow calls. It needs no quorum.
+	Load(context.Context, *LoadRequest) (*LoadResponse, error)
 	// Queues returns the locks and elections, with their holders and waiters.
 	Queues(context.Context, *QueuesRequest) (*QueuesResponse, error)
 	// Leases returns one page of the leases. A caller who may not read all keys gets the leases of the keys that it may read.
@@ -227,6 +261,12 @@ func (UnimplementedBrowseServer) Busiest(context.Context, *BusiestRequest) (*Bus
 }
 func (UnimplementedBrowseServer) Figures(context.Context, *FiguresRequest) (*FiguresResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method Figures not implemented")
+}
+func (UnimplementedBrowseServer) Events(context.Context, *EventsRequest) (*EventsResponse, error) {
+	return nil, status.Errorf(codes.Unimplemented, "method Events not implemented")
+}
+func (UnimplementedBrowseServer) Load(context.Context, *LoadRequest) (*LoadResponse, error) {
+	return nil, status.Errorf(codes.Unimplemented, "method Load not implemented")
 }
 func (UnimplementedBrowseServer) Queues(context.Context, *QueuesRequest) (*QueuesResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method Queues not implemented")
@@ -327,6 +367,42 @@ func _Browse_Figures_Handler(srv interface{}, ctx context.Context, dec func(inte
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Browse_Events_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(EventsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(BrowseServer).Events(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Browse_Events_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(BrowseServer).Events(ctx, req.(*EventsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Browse_Load_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(LoadRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(BrowseServer).Load(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Browse_Load_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(BrowseServer).Load(ctx, req.(*LoadRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Browse_Queues_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(QueuesRequest)
 	if err := dec(in); err != nil {
@@ -395,6 +471,14 @@ var Browse_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Figures",
 			Handler:    _Browse_Figures_Handler,
+		},
+		{
+			MethodName: "Events",
+			Handler:    _Browse_Events_Handler,
+		},
+		{
+			MethodName: "Load",
+			Handler:    _Browse_Load_Handler,
 		},
 		{
 			MethodName: "Queues",

@@ -136,8 +136,10 @@ type OverviewResponse struct {
 	FollowState        string                 `protobuf:"bytes,13,opt,name=follow_state,json=followState,proto3" json:"follow_state,omitempty"` // alone, following, broken or took over
 	PeerList           bool                   `protobuf:"varint,14,opt,name=peer_list,json=peerList,proto3" json:"peer_list,omitempty"`         // the member runs with --peers
 	Listed             []uint64               `protobuf:"varint,20,rep,packed,name=listed,proto3" json:"listed,omitempty"`                      // with only_listed: the ids of the members that its --peers has
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// The newest incidents of the last 24 hours, only for the role root. GetWithoutQuorum omits those about clients.
+	Incidents     *EventsResponse `protobuf:"bytes,40,opt,name=incidents,proto3" json:"incidents,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *OverviewResponse) Reset() {
@@ -271,6 +273,13 @@ func (x *OverviewResponse) GetPeerList() bool {
 func (x *OverviewResponse) GetListed() []uint64 {
 	if x != nil {
 		return x.Listed
+	}
+	return nil
+}
+
+func (x *OverviewResponse) GetIncidents() *EventsResponse {
+	if x != nil {
+		return x.Incidents
 	}
 	return nil
 }
@@ -456,6 +465,7 @@ type MemberDetails struct {
 	Peers                 []string               `protobuf:"bytes,20,rep,name=peers,proto3" json:"peers,omitempty"`                                         // the peer URLs of its --peers or --peers-file, sorted
 	PeersError            string                 `protobuf:"bytes,21,opt,name=peers_error,json=peersError,proto3" json:"peers_error,omitempty"`             // why its file cannot be used; peers is then the last good list
 	RemovedFolders        []string               `protobuf:"bytes,22,rep,name=removed_folders,json=removedFolders,proto3" json:"removed_folders,omitempty"` // in its data directory, with the files of removed members
+	BackupTimes           []int64                `protobuf:"varint,40,rep,packed,name=backup_times,json=backupTimes,proto3" json:"backup_times,omitempty"`  // of the last backups that were confirmed to it, in seconds since 1970
 	unknownFields         protoimpl.UnknownFields
 	sizeCache             protoimpl.SizeCache
 }
@@ -549,6 +559,13 @@ func (x *MemberDetails) GetPeersError() string {
 func (x *MemberDetails) GetRemovedFolders() []string {
 	if x != nil {
 		return x.RemovedFolders
+	}
+	return nil
+}
+
+func (x *MemberDetails) GetBackupTimes() []int64 {
+	if x != nil {
+		return x.BackupTimes
 	}
 	return nil
 }
@@ -898,13 +915,13 @@ var File_internal_holdfastpb_overview_proto protoreflect.FileDescriptor
 
 const file_internal_holdfastpb_overview_proto_rawDesc = "" +
 	"\n" +
-	"\"internal/holdfastpb/overview.proto\x12\vholdfast.v1\x1a!internal/holdfastpb/cluster.proto\"2\n" +
+	"\"internal/holdfastpb/overview.proto\x12\vholdfast.v1\x1a internal/holdfastpb/browse.proto\x1a!internal/holdfastpb/cluster.proto\"2\n" +
 	"\x0fOverviewRequest\x12\x1f\n" +
 	"\vonly_listed\x18\x01 \x01(\bR\n" +
 	"onlyListed\"I\n" +
 	"\x17OverviewPasswordRequest\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12\x1a\n" +
-	"\bpassword\x18\x02 \x01(\tR\bpassword\"\xd8\x04\n" +
+	"\bpassword\x18\x02 \x01(\tR\bpassword\"\x93\x05\n" +
 	"\x10OverviewResponse\x123\n" +
 	"\x06header\x18\x01 \x01(\v2\x1b.holdfast.v1.ResponseHeaderR\x06header\x123\n" +
 	"\amembers\x18\x02 \x03(\v2\x19.holdfast.v1.MemberReportR\amembers\x122\n" +
@@ -922,7 +939,8 @@ const file_internal_holdfastpb_overview_proto_rawDesc = "" +
 	"\x14archive_keep_seconds\x18\f \x01(\x03R\x12archiveKeepSeconds\x12!\n" +
 	"\ffollow_state\x18\r \x01(\tR\vfollowState\x12\x1b\n" +
 	"\tpeer_list\x18\x0e \x01(\bR\bpeerList\x12\x16\n" +
-	"\x06listed\x18\x14 \x03(\x04R\x06listed\";\n" +
+	"\x06listed\x18\x14 \x03(\x04R\x06listed\x129\n" +
+	"\tincidents\x18( \x01(\v2\x1b.holdfast.v1.EventsResponseR\tincidents\";\n" +
 	"\rOverviewAlarm\x12\x16\n" +
 	"\x06member\x18\x01 \x01(\x04R\x06member\x12\x12\n" +
 	"\x04type\x18\x02 \x01(\x05R\x04type\"\xd0\x02\n" +
@@ -937,7 +955,7 @@ const file_internal_holdfastpb_overview_proto_rawDesc = "" +
 	"\ametrics\x18\x06 \x01(\tR\ametrics\x12\x18\n" +
 	"\aunready\x18\a \x03(\tR\aunready\x12\x18\n" +
 	"\arelease\x18\b \x01(\tR\arelease\x124\n" +
-	"\adetails\x18\t \x01(\v2\x1a.holdfast.v1.MemberDetailsR\adetails\"\xf2\x02\n" +
+	"\adetails\x18\t \x01(\v2\x1a.holdfast.v1.MemberDetailsR\adetails\"\x95\x03\n" +
 	"\rMemberDetails\x12\x1d\n" +
 	"\n" +
 	"last_index\x18\x01 \x01(\x04R\tlastIndex\x12\x1b\n" +
@@ -950,7 +968,8 @@ const file_internal_holdfastpb_overview_proto_rawDesc = "" +
 	"\x05peers\x18\x14 \x03(\tR\x05peers\x12\x1f\n" +
 	"\vpeers_error\x18\x15 \x01(\tR\n" +
 	"peersError\x12'\n" +
-	"\x0fremoved_folders\x18\x16 \x03(\tR\x0eremovedFolders\"\\\n" +
+	"\x0fremoved_folders\x18\x16 \x03(\tR\x0eremovedFolders\x12!\n" +
+	"\fbackup_times\x18( \x03(\x03R\vbackupTimes\"\\\n" +
 	"\x11MemberCertificate\x12\x12\n" +
 	"\x04peer\x18\x01 \x01(\bR\x04peer\x12\x1b\n" +
 	"\tnot_after\x18\x02 \x01(\x03R\bnotAfter\x12\x16\n" +
@@ -1012,28 +1031,30 @@ var file_internal_holdfastpb_overview_proto_goTypes = []any{
 	(*ArchiveKeysResponse)(nil),     // 9: holdfast.v1.ArchiveKeysResponse
 	(*LineKeys)(nil),                // 10: holdfast.v1.LineKeys
 	(*ResponseHeader)(nil),          // 11: holdfast.v1.ResponseHeader
-	(*Member)(nil),                  // 12: holdfast.v1.Member
+	(*EventsResponse)(nil),          // 12: holdfast.v1.EventsResponse
+	(*Member)(nil),                  // 13: holdfast.v1.Member
 }
 var file_internal_holdfastpb_overview_proto_depIdxs = []int32{
 	11, // 0: holdfast.v1.OverviewResponse.header:type_name -> holdfast.v1.ResponseHeader
 	4,  // 1: holdfast.v1.OverviewResponse.members:type_name -> holdfast.v1.MemberReport
 	3,  // 2: holdfast.v1.OverviewResponse.alarms:type_name -> holdfast.v1.OverviewAlarm
-	12, // 3: holdfast.v1.MemberReport.member:type_name -> holdfast.v1.Member
-	5,  // 4: holdfast.v1.MemberReport.details:type_name -> holdfast.v1.MemberDetails
-	6,  // 5: holdfast.v1.MemberDetails.certificates:type_name -> holdfast.v1.MemberCertificate
-	7,  // 6: holdfast.v1.MemberDetails.keys:type_name -> holdfast.v1.MemberKeys
-	10, // 7: holdfast.v1.ArchiveKeysResponse.lines:type_name -> holdfast.v1.LineKeys
-	0,  // 8: holdfast.v1.Overview.Get:input_type -> holdfast.v1.OverviewRequest
-	1,  // 9: holdfast.v1.Overview.GetWithoutQuorum:input_type -> holdfast.v1.OverviewPasswordRequest
-	8,  // 10: holdfast.v1.Overview.ArchiveKeys:input_type -> holdfast.v1.ArchiveKeysRequest
-	2,  // 11: holdfast.v1.Overview.Get:output_type -> holdfast.v1.OverviewResponse
-	2,  // 12: holdfast.v1.Overview.GetWithoutQuorum:output_type -> holdfast.v1.OverviewResponse
-	9,  // 13: holdfast.v1.Overview.ArchiveKeys:output_type -> holdfast.v1.ArchiveKeysResponse
-	11, // [11:14] is the sub-list for method output_type
-	8,  // [8:11] is the sub-list for method input_type
-	8,  // [8:8] is the sub-list for extension type_name
-	8,  // [8:8] is the sub-list for extension extendee
-	0,  // [0:8] is the sub-list for field type_name
+	12, // 3: holdfast.v1.OverviewResponse.incidents:type_name -> holdfast.v1.EventsResponse
+	13, // 4: holdfast.v1.MemberReport.member:type_name -> holdfast.v1.Member
+	5,  // 5: holdfast.v1.MemberReport.details:type_name -> holdfast.v1.MemberDetails
+	6,  // 6: holdfast.v1.MemberDetails.certificates:type_name -> holdfast.v1.MemberCertificate
+	7,  // 7: holdfast.v1.MemberDetails.keys:type_name -> holdfast.v1.MemberKeys
+	10, // 8: holdfast.v1.ArchiveKeysResponse.lines:type_name -> holdfast.v1.LineKeys
+	0,  // 9: holdfast.v1.Overview.Get:input_type -> holdfast.v1.OverviewRequest
+	1,  // 10: holdfast.v1.Overview.GetWithoutQuorum:input_type -> holdfast.v1.OverviewPasswordRequest
+	8,  // 11: holdfast.v1.Overview.ArchiveKeys:input_type -> holdfast.v1.ArchiveKeysRequest
+	2,  // 12: holdfast.v1.Overview.Get:output_type -> holdfast.v1.OverviewResponse
+	2,  // 13: holdfast.v1.Overview.GetWithoutQuorum:output_type -> holdfast.v1.OverviewResponse
+	9,  // 14: holdfast.v1.Overview.ArchiveKeys:output_type -> holdfast.v1.ArchiveKeysResponse
+	12, // [12:15] is the sub-list for method output_type
+	9,  // [9:12] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_internal_holdfastpb_overview_proto_init() }
@@ -1041,6 +1062,7 @@ func file_internal_holdfastpb_overview_proto_init() {
 	if File_internal_holdfastpb_overview_proto != nil {
 		return
 	}
+	file_internal_holdfastpb_browse_proto_init()
 	file_internal_holdfastpb_cluster_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -30,7 +30,7 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// All methods work without a quorum. Their response contains no key and no value.
+// All methods work without a quorum. Their response contains no value, and only incidents name keys.
 type OverviewClient interface {
 	// Get returns the member's own report, and those of the members that it reaches. Every user may call it.
 	Get(ctx context.Context, in *OverviewRequest, opts ...grpc.CallOption) (*OverviewResponse, error)
@@ -84,7 +84,7 @@ func (c *overviewClient) ArchiveKeys(ctx context.Context, in *ArchiveKeysRequest
 // All implementations must embed UnimplementedOverviewServer
 // for forward compatibility.
 //
-// All methods work without a quorum. Their response contains no key and no value.
+// All methods work without a quorum. Their response contains no value, and only incidents name keys.
 type OverviewServer interface {
 	// Get returns the member's own report, and those of the members that it reaches. Every user may call it.
 	Get(context.Context, *OverviewRequest) (*OverviewResponse, error)

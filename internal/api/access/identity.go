@@ -58,6 +58,28 @@ func (c *Control) identifyAmong(ctx context.Context, users *auth.Snapshot) (Call
 	return Caller{Users: users}, nil
 }
 
+// UserOf returns the name of the caller for logs and statistics, or "". It must not decide a permission. Unlike
+// Identify, it does not count as a use of the caller's token.
+func (c *Control) UserOf(ctx context.Context) string {
+	if !c.node.Auth().Snapshot().Enabled() {
+		return ""
+	}
+	if token, ok := tokenOf(ctx); ok && c.o.Tokens.jwt == nil {
+		if known := c.node.Auth().Token(tokenID(token)); known != nil {
+			return known.User
+		}
+		return ""
+	}
+	who, _ := c.Identify(ctx)
+	return who.ID.Name
+}
+
+// IsAdmin reports whether a user has the role root, or authentication is disabled.
+func (c *Control) IsAdmin(user string) bool {
+	users := c.node.Auth().Snapshot()
+	return users.AllowAdmin(auth.Identity{Name: user, Revision: users.Revision()}) == nil
+}
+
 // tokenOf returns the token in the metadata of a call.
 func tokenOf(ctx context.Context) (string, bool) {
 	for _, key := range [...]string{rpctypes.TokenFieldNameGRPC, rpctypes.TokenFieldNameSwagger} {

@@ -4,61 +4,77 @@ import (
 	"context"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
-	dto "github.com/prometheus/client_model/go"
-
 	"holdfast/internal/feature/diagnose/activity"
+	"holdfast/internal/feature/diagnose/record"
+	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/listener"
 	"holdfast/internal/state/command"
 )
 
-// activityRecorder collects this member's request statistics for Browse.Busiest and Browse.Figures.
+// activityRecorder collects this member's request statistics for Browse.Busiest and for the record.
 // It has a goroutine while the server serves.
 type activityRecorder struct {
-	s             *Server
-	reads         activity.Reads
-	slow          activity.Slow
-	hour          activity.Hour
-	readTimes     activity.Durations
-	writeTimes    activity.Durations
-	once          sync.Once
-	began         time.Time
-	beganRevision ident.Revision
-}
+	s      *Server
+	reads  activity.Reads
+	slow   activity.Slow
+	times  [activity.Kinds]activity.Durations
+	errors [activity.Kinds]atomic.Uint64
+	once   sync.Once
+	done   chan struct{} // closed when the goroutine has ended, or will never start
 
-// classify chooses the counter and the histogram for the calls of m.
-func (r *activityRecorder) classify(m *method) {
-	m.activityKind = activity.Others
-	switch {
-	case m.service == "etcdserverpb.KV":
-		switch m.name {
-		case "Range", "RangeStream":
-			m.activityKind, m.durations = activity.Ranges, &r.readTimes
-		case "Put":
-			m.activityKind, m.durations = activity.Puts, &r.writeTimes
-		case "DeleteRange":
-			m.activityKind, m.durations = activity.Deletes, &r.writeTimes
-		case "Txn":
-			m.activityKind, m.durations = activity.Txns, &r.writeTimes
-		}
-	case m.service == "etcdserverpb.Lease":
-		m.activityKind = activity.Leases
+	mu struct {
+		sync.Mutex
+		// points span the period of Browse.Busiest. At first, the oldest has only the time and revision of the start.
+		points []activity.Point
 	}
 }
 
-// record adds a finished call to the latency histogram of its method, and to the list of slow calls if it was slow.
-// Calls of Lock and Election (the services named v3…) wait by design and are not listed, nor is Busiest, which returns
-// that list.
-func (r *activityRecorder) record(ctx context.Context, m *method, start time.Time, took time.Duration, request []byte) {
-	if m.durations != nil {
-		m.durations.Observe(took)
+func (r *activityRecorder) init(s *Server) {
+	r.s, r.done = s, make(chan struct{})
+	r.mu.points = []activity.Point{{At: time.Now(), Revision: s.node.KV().Revision()}}
+}
+
+// activityKind returns the kind of a method's calls.
+func activityKind(service, name string) activity.Kind {
+	switch name {
+	case "Range", "RangeStream":
+		return activity.Ranges
+	case "Put":
+		return activity.Puts
+	case "DeleteRange":
+		return activity.Deletes
+	case "Txn":
+		return activity.Txns
 	}
-	if !r.slow.Qualifies(took) || strings.HasPrefix(m.service, "v3") || m.name == "Busiest" {
+	if service == "etcdserverpb.Lease" {
+		return activity.Leases
+	}
+	return activity.Others
+}
+
+// record counts a finished unary call, and lists it if it was slow. Calls of Lock and Election (the services named v3…)
+// wait by design and are not timed, nor are those that ask all members for these statistics.
+func (r *activityRecorder) record(ctx context.Context, m *method, c *finishedCall, took time.Duration) {
+	r.s.sampleCall(ctx, m, c.request, int64(c.bytes), took, c.err)
+	if c.err != nil {
+		r.errors[m.activityKind].Add(1)
+	}
+	if m.asksAll || strings.HasPrefix(m.service, "v3") {
 		return
 	}
-	r.slow.Observe(activity.Call{Began: start, Took: took, Method: m.full, Client: listener.RemoteAddress(ctx), Request: describe(m.name, request)})
+	r.times[m.activityKind].Observe(took)
+	recorded := &r.s.o.Record.Calls
+	if !r.slow.Qualifies(took) && !recorded.IsSlowest(took) {
+		return
+	}
+	call := activity.Call{Began: c.start, Took: took, Method: m.full, Client: listener.RemoteAddress(ctx),
+		User: r.s.Access.UserOf(ctx), Request: describe(m.name, c.request)}
+	r.slow.Observe(call)
+	recorded.SetSlowest(slowCallOf(call, ""))
 }
 
 // recordTxnReads records the reads of a transaction that only reads.
@@ -77,117 +93,79 @@ func (r *activityRecorder) start() {
 	r.once.Do(func() { go r.run() })
 }
 
-// run maintains the request statistics until the server stops. Each second it advances the counts of reads and slow
-// calls, and in each activity.Interval it adds a sample of rates and latencies to the last hour's series.
+// wait waits until the last period is recorded, or ctx ends.
+func (r *activityRecorder) wait(ctx context.Context) {
+	r.once.Do(func() { close(r.done) })
+	select {
+	case <-r.done:
+	case <-ctx.Done():
+	}
+}
+
+// run maintains the request statistics until the server stops. Each second it advances the samples. At each multiple of
+// record.Interval, and at the end, it passes a period to the record.
 func (r *activityRecorder) run() {
-	ticker := time.NewTicker(time.Second)
-	defer ticker.Stop()
+	defer close(r.done)
 	last := r.totals()
 	for {
 		select {
 		case <-r.s.stopping:
+			r.endPeriod(&last, r.totals(), time.Millisecond)
 			return
-		case <-ticker.C:
+		case <-time.After(time.Second - time.Duration(time.Now().Nanosecond())):
 		}
 		r.reads.Tick()
 		r.slow.Tick()
-		if time.Since(last.at) >= activity.Interval-time.Second/2 {
-			next := r.totals()
-			r.hour.Add(next.since(&last))
-			last = next
+		r.s.o.Record.Calls.Tick()
+		if !time.Now().Truncate(record.Interval).Equal(last.at.Truncate(record.Interval)) {
+			r.endPeriod(&last, r.totals(), record.Interval)
 		}
 	}
 }
 
-// windowStart returns the time and the revision at which the period of Browse.Busiest begins: those of the newest
-// statistics sample that is at least busyMinutes old, or of the server's start.
+// endPeriod records the time between two readings, and replaces the earlier one. The end is rounded down to unit.
+func (r *activityRecorder) endPeriod(last *totals, now totals, unit time.Duration) {
+	length := now.at.Sub(last.at)
+	if length <= 0 {
+		return
+	}
+	// last.at is wrong if the clock was set since. The millisecond covers the drift between the two clocks.
+	start := now.at.Add(time.Millisecond - length)
+	point := now.since(last)
+	period := &holdfastpb.Period{
+		Start:   start.Truncate(time.Second).UnixMilli(),
+		Seconds: length.Seconds(),
+		Point:   pointOf(&point),
+		Calls:   now.callsSince(last),
+		Clients: r.s.streamLoads(length.Seconds()),
+	}
+	period.Point.Time = now.at.Truncate(unit).UnixMilli()
+	period.Start = min(period.Start, period.Point.Time-1)
+	r.s.o.Record.AddPeriod(period)
+	*last = now
+
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.mu.points = append(r.mu.points[max(len(r.mu.points)-int(busyPeriod/record.Interval), 0):], point)
+}
+
+// windowStart returns the time and the revision at which the period of Browse.Busiest begins.
 func (r *activityRecorder) windowStart() (time.Time, ident.Revision) {
-	wanted := time.Now().Add(-busyMinutes * time.Minute)
-	moment, revision := r.began, r.beganRevision
-	for _, p := range r.hour.Since(time.Time{}) {
-		if p.At.After(wanted) {
-			break
-		}
-		moment, revision = p.At, p.Revision
-	}
-	return moment, revision
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.mu.points[0].At, r.mu.points[0].Revision
 }
 
-// busyMinutes is the period that Busiest reports.
-const busyMinutes = 5
-
-// totals are the counters since the member's start, and the current gauges.
-type totals struct {
-	at       time.Time
-	requests [activity.Kinds]uint64
-	reads    activity.Histogram
-	writes   activity.Histogram
-	syncs    *dto.Histogram
-	seconds  float64 // of all processors
-	now      activity.Point
+// latest returns the point of the last period, or nil if none has ended recently.
+func (r *activityRecorder) latest() *activity.Point {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	last := r.mu.points[len(r.mu.points)-1]
+	if len(r.mu.points) == 1 || time.Since(last.At) > 2*record.Interval {
+		return nil
+	}
+	return &last
 }
 
-// totals reads the member's counters and gauges. The difference of two results gives the rates and latencies between
-// them.
-func (r *activityRecorder) totals() totals {
-	t := totals{at: time.Now(), reads: r.readTimes.Snapshot(), writes: r.writeTimes.Snapshot()}
-	for _, m := range r.s.methods {
-		t.requests[m.activityKind] += m.counts.started.Load()
-	}
-	watch := r.s.node.Watch().Counts()
-	t.requests[activity.Events] = uint64(watch.Sent)
-	t.now = activity.Point{At: t.at, Revision: r.s.node.KV().Revision(), Watchers: watch.Watchers}
-	sizes := r.s.node.Sizes()
-	t.now.Disk, t.now.Live = sizes.Disk, sizes.Live
-	families, _ := r.s.o.Metrics.Gather() // a partial result is used
-	for _, f := range families {
-		if len(f.Metric) == 0 {
-			continue
-		}
-		switch m := f.Metric[0]; f.GetName() {
-		case "etcd_disk_wal_fsync_duration_seconds":
-			t.syncs = m.Histogram
-		case "process_cpu_seconds_total":
-			t.seconds = m.Counter.GetValue()
-		case "process_resident_memory_bytes":
-			t.now.Memory = int64(m.Gauge.GetValue())
-		case "holdfast_disk_free_bytes":
-			t.now.DiskFree = int64(m.Gauge.GetValue())
-		}
-	}
-	return t
-}
-
-// since returns the rates and quantiles between an earlier reading and t.
-func (t *totals) since(before *totals) activity.Point {
-	p, seconds := t.now, t.at.Sub(before.at).Seconds()
-	for k := range p.Rates {
-		p.Rates[k] = float64(t.requests[k]-before.requests[k]) / seconds
-	}
-	p.ReadP50, p.ReadP99 = t.reads.Quantile(&before.reads, 0.5), t.reads.Quantile(&before.reads, 0.99)
-	p.WriteP50, p.WriteP99 = t.writes.Quantile(&before.writes, 0.5), t.writes.Quantile(&before.writes, 0.99)
-	p.SyncP50, p.SyncP99 = quantile(before.syncs, t.syncs, 0.5), quantile(before.syncs, t.syncs, 0.99)
-	p.Processors = (t.seconds - before.seconds) / seconds
-	return p
-}
-
-// quantile returns the q-quantile of the durations that a Prometheus histogram has counted between two readings. It
-// interpolates linearly within a bucket.
-func quantile(before, after *dto.Histogram, q float64) time.Duration {
-	rank := q * float64(after.GetSampleCount()-before.GetSampleCount())
-	if rank == 0 {
-		return 0
-	}
-	lowerBound, countBelow := 0.0, 0.0
-	for i, b := range after.GetBucket() {
-		count := float64(b.GetCumulativeCount())
-		if old := before.GetBucket(); i < len(old) {
-			count -= float64(old[i].GetCumulativeCount())
-		}
-		if count >= rank {
-			return time.Duration((lowerBound + (b.GetUpperBound()-lowerBound)*(rank-countBelow)/(count-countBelow)) * float64(time.Second))
-		}
-		lowerBound, countBelow = b.GetUpperBound(), count
-	}
-	return time.Duration(lowerBound * float64(time.Second))
-}
+// busyPeriod is the period that Busiest reports.
+const busyPeriod = 5 * time.Minute

@@ -223,6 +223,8 @@ var requests = map[string]proto.Message{
 	"/holdfast.v1.Browse/Busiest":              &pb.StatusRequest{},
 	"/holdfast.v1.Browse/Queues":               &pb.StatusRequest{},
 	"/holdfast.v1.Browse/Leases":               &pb.StatusRequest{},
+	"/holdfast.v1.Browse/Events":               &pb.StatusRequest{},
+	"/holdfast.v1.Browse/Load":                 &pb.StatusRequest{},
 	"/holdfast.v1.Browse/Figures":              &pb.StatusRequest{},
 	"/holdfast.v1.Browse/Can":                  &pb.PutRequest{Key: []byte("root"), Value: []byte("a")}, // user 1, key 2
 	"/grpc.health.v1.Health/Check":             &pb.StatusRequest{},
@@ -293,6 +295,7 @@ func TestAdvisoryCVE_2026_33413_MethodsWithoutCheck(t *testing.T) {
 		// These show what the user may read.
 		"/holdfast.v1.Browse/Level": access.AnyUser, "/holdfast.v1.Browse/Search": access.AnyUser, "/holdfast.v1.Browse/Largest": access.AnyUser,
 		"/holdfast.v1.Follow/State": access.AnyUser, "/etcdserverpb.Maintenance/Alarm": access.AnyUser, "/etcdserverpb.Maintenance/Status": access.AnyUser,
+		"/holdfast.v1.Browse/Load":            access.AnyUser,
 		"/holdfast.v1.Cluster/MachineVersion": access.AnyUser,
 		"/holdfast.v1.Browse/Busiest":         access.AnyUser, "/holdfast.v1.Browse/Figures": access.AnyUser, "/holdfast.v1.Browse/Queues": access.AnyUser, "/holdfast.v1.Browse/Leases": access.AnyUser,
 	}

@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"time"
 
@@ -10,6 +11,7 @@ import (
 	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/holdfastpb"
+	"holdfast/internal/lib/event"
 	"holdfast/internal/lib/ident"
 )
 
@@ -37,7 +39,7 @@ func (c *holdfastClusterServer) Backup(r *holdfastpb.BackupRequest, stream grpc.
 	}
 	c.s.auditOperation(ctx, "Backup", "")
 	if !r.Confirms {
-		c.s.lastBackup.Store(&countedBackup{b.Point.Mark, time.Now()})
+		c.s.reportBackup(ctx, b.Point.Mark, "began")
 	}
 	return c.s.sendWithIdleTimeout("backup", b.Close, func(progress func()) error {
 		next := &holdfastpb.BackupResponse{Mark: b.Point.Mark, Since: int64(b.Since), Compacted: int64(b.Compacted), Reason: b.Reason, Bytes: b.Size()}
@@ -57,20 +59,22 @@ func (c *holdfastClusterServer) ConfirmBackup(ctx context.Context, r *holdfastpb
 	if err := c.s.node.ConfirmBackup(ctx, r.Mark); err != nil {
 		return nil, rpcerror.ProposalFailed(err)
 	}
-	c.s.lastBackup.Store(&countedBackup{r.Mark, time.Now()})
+	c.s.reportBackup(ctx, r.Mark, "stored")
 	return &holdfastpb.ConfirmBackupResponse{}, nil
 }
 
-// countedBackup is a backup that a client has confirmed to this member, or that an older client has asked it for.
-type countedBackup struct {
-	mark uint64
-	at   time.Time
+// reportBackup records a backup that a client has confirmed to this member, or that an older client has asked it for.
+func (s *Server) reportBackup(ctx context.Context, mark uint64, verb string) {
+	s.o.Record.Report(event.Event{Kind: event.Backup, Subject: backupSubject(mark),
+		What: event.Textf("%s %s a backup through %v", s.describeCaller(ctx), verb, s.node.MemberID())})
 }
 
-// BackupTime returns when the backup with a mark was stored. Only the member that was told knows that, until it stops.
+func backupSubject(mark uint64) string { return fmt.Sprintf("backup %x", mark) }
+
+// BackupTime returns when the backup with a mark was stored. Only the member that was told knows that.
 func (s *Server) BackupTime(mark uint64) (at time.Time, ok bool) {
-	if last := s.lastBackup.Load(); last != nil && last.mark == mark {
-		return last.at, true
+	if times, last := s.o.Record.Backups(); last == backupSubject(mark) {
+		return times[len(times)-1], true
 	}
 	return at, false
 }

@@ -258,9 +258,10 @@ func TestFigures(t *testing.T) {
 	if p.Rates[activity.Puts] != 2 || p.Rates[activity.Ranges] != 0 || p.Disk != 4096 || p.WriteP99 <= 0 || p.ReadP50 != 0 || p.SyncP50 != 3*time.Millisecond {
 		t.Errorf("%+v", p)
 	}
-	s.activity.hour.Add(p)
+	s.activity.endPeriod(&before, after, time.Millisecond)
 	r, err := holdfastpb.NewBrowseClient(dial(t, address)).Figures(timeout(t), &holdfastpb.FiguresRequest{})
-	if err != nil || len(r.Points) != 1 || r.Points[0].Puts != 2 || r.Points[0].SyncP50 != 0.003 || r.Seconds != 10 {
+	added := func(p *holdfastpb.Point) bool { return p.Puts == 2 && p.SyncP50 == 0.003 }
+	if err != nil || !slices.ContainsFunc(r.Points, added) || r.Seconds != 10 {
 		t.Errorf("%v, %v", r, err)
 	}
 }
@@ -352,8 +353,8 @@ func TestRulesOfBrowseAndHistory(t *testing.T) {
 		refusal error
 		others  string
 	}{
-		{New(learner, Options{}), rpctypes.ErrGRPCNotSupportedForLearner, "[Archive Busiest Figures]"},
-		{New(corrupt, Options{}), rpctypes.ErrGRPCCorrupt, "[Archive Figures]"},
+		{New(learner, Options{}), rpctypes.ErrGRPCNotSupportedForLearner, "[Archive Busiest Events Figures Load]"},
+		{New(corrupt, Options{}), rpctypes.ErrGRPCCorrupt, "[Archive Events Figures]"},
 		{guarded, rpctypes.ErrGRPCUserEmpty, "[]"},
 	} {
 		var others []string

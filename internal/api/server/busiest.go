@@ -4,10 +4,12 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"strings"
 	"time"
 
 	"holdfast/internal/feature/diagnose/activity"
 	"holdfast/internal/feature/diagnose/keyspace"
+	"holdfast/internal/feature/diagnose/record"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/state/command"
 )
@@ -84,8 +86,7 @@ func slowestOf(all []memberActivity, limit int) []*holdfastpb.SlowCall {
 	var calls []*holdfastpb.SlowCall
 	for _, m := range all {
 		for _, c := range m.Slowest {
-			calls = append(calls, &holdfastpb.SlowCall{
-				Time: c.Began.UnixMilli(), Seconds: c.Took.Seconds(), Method: c.Method, Client: c.Client, Request: c.Request, Member: m.Name})
+			calls = append(calls, slowCallOf(c, m.Name))
 		}
 	}
 	slices.SortStableFunc(calls, func(a, b *holdfastpb.SlowCall) int { return cmp.Compare(b.Seconds, a.Seconds) })
@@ -94,12 +95,17 @@ func slowestOf(all []memberActivity, limit int) []*holdfastpb.SlowCall {
 
 // Figures serves Browse.Figures: this member's request rates, latencies and resource use in the last hour, after
 // r.After.
-func (b *browseServer) Figures(_ context.Context, r *holdfastpb.FiguresRequest) (*holdfastpb.FiguresResponse, error) {
-	response := &holdfastpb.FiguresResponse{Header: b.s.holdfastHeader(b.s.node.KV().Revision()), Seconds: activity.Interval.Seconds()}
-	for _, p := range b.s.activity.hour.Since(time.UnixMilli(r.After)) {
-		response.Points = append(response.Points, pointOf(&p))
-	}
-	return response, nil
+func (b *browseServer) Figures(ctx context.Context, r *holdfastpb.FiguresRequest) (*holdfastpb.FiguresResponse, error) {
+	return &holdfastpb.FiguresResponse{
+		Header:  b.s.holdfastHeader(b.s.node.KV().Revision()),
+		Seconds: record.Interval.Seconds(),
+		Points:  b.s.o.Record.Points(ctx, time.UnixMilli(r.After)),
+	}, nil
+}
+
+func slowCallOf(c activity.Call, member string) *holdfastpb.SlowCall {
+	return &holdfastpb.SlowCall{Time: c.Began.UnixMilli(), Seconds: c.Took.Seconds(), Method: c.Method,
+		Client: c.Client, User: strings.ToValidUTF8(c.User, "?"), Request: c.Request, Member: member}
 }
 
 func pointOf(p *activity.Point) *holdfastpb.Point {
@@ -108,7 +114,7 @@ func pointOf(p *activity.Point) *holdfastpb.Point {
 		Ranges: p.Rates[activity.Ranges], Puts: p.Rates[activity.Puts], Deletes: p.Rates[activity.Deletes], Txns: p.Rates[activity.Txns],
 		Leases: p.Rates[activity.Leases], Events: p.Rates[activity.Events], Others: p.Rates[activity.Others],
 		ReadP50: p.ReadP50.Seconds(), ReadP99: p.ReadP99.Seconds(), WriteP50: p.WriteP50.Seconds(), WriteP99: p.WriteP99.Seconds(),
-		SyncP50: p.SyncP50.Seconds(), SyncP99: p.SyncP99.Seconds(),
+		SyncP50: p.SyncP50.Seconds(), SyncP99: p.SyncP99.Seconds(), PeerP99: p.PeerP99.Seconds(), Errors: p.Errors,
 		Processors: p.Processors, Memory: p.Memory, Watchers: p.Watchers, Disk: p.Disk, Live: p.Live, DiskFree: p.DiskFree,
 	}
 }

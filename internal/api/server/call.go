@@ -43,8 +43,9 @@ type method struct {
 	request      protoreflect.MessageDescriptor // see requestType
 	freshness    access.Freshness               // of the users by which its policy denies a call
 	counts       counters
-	activityKind activity.Kind       // the kind of its requests
-	durations    *activity.Durations // counts how long its calls take; nil if that is not recorded
+	activityKind activity.Kind // the kind of its requests
+	requestTimes requestTimes
+	operation    string              // its text in operations, if any
 	times        prometheus.Observer // durations of its calls; nil without --metrics=extensive
 }
 
@@ -54,6 +55,9 @@ func (s *Server) endCall(ctx context.Context, m *method, start time.Time, err er
 	m.counts.done(err)
 	if m.times != nil {
 		m.times.Observe(time.Since(start).Seconds())
+	}
+	if m.operation != "" && err == nil {
+		s.reportOperation(ctx, m, decoded)
 	}
 	s.auditRefusal(ctx, m, err, request, decoded)
 }
@@ -80,7 +84,8 @@ func (s *Server) wrapUnary(m *method, srv any, generated grpc.MethodHandler) grp
 			}
 			s.endCall(ctx, m, start, err, request.data, request.decoded)
 			size, count := a.size()
-			s.logSlow(ctx, m, start, request.data, size, count)
+			s.timeCall(ctx, m, finishedCall{start: start, err: err, request: request.data, bytes: size, count: count,
+				readOnly: m.name == "Txn" && s.onlyReads(request.data, a)})
 			request.claim.Close()
 		}()
 		if m.unary != nil {
@@ -136,6 +141,7 @@ func (s *Server) wrapStream(m *method, srv any, generated grpc.StreamHandler) gr
 				err = s.handlePanic(stream.Context(), m, p)
 			}
 			s.endCall(stream.Context(), m, start, err, nil, served.request())
+			served.sampleEnd(start, err)
 		}()
 		permit := s.Access.NewPermit(stream.Context())
 		defer permit.Close()
@@ -198,6 +204,7 @@ type servedStream struct {
 	permit *access.Permit
 	claim  *requestmem.Claim   // for the last request
 	first  atomic.Pointer[any] // the first request
+	bytes  atomic.Int64        // of the answers that were sent
 }
 
 // request returns the first request, or nil.
@@ -219,6 +226,10 @@ func (c *servedStream) SendMsg(m any) error {
 			a.buffers().Free()
 		}
 		return err
+	}
+	if a, ok := m.(*answer); ok {
+		size, _ := a.size()
+		c.bytes.Add(int64(size))
 	}
 	err := c.ServerStream.SendMsg(m)
 	if err == nil {

@@ -29,6 +29,8 @@ type answer struct {
 	lazy *lazyBody // the codec never sees such an answer: see prepareAnswer
 	// count is the response count in the log line for slow requests.
 	count int64
+	// ofReadTxn marks most answers to transactions that only read, for the metrics.
+	ofReadTxn bool
 	// release, if not nil, is called once by buffers, or when the last buffer that it returned is
 	// freed. See listener.ReleaseOnClose.
 	release func()

@@ -75,6 +75,7 @@ func (p *directCall) Canceled() bool { return p.call.Cancelled() }
 // OnResult answers the call with the state machine's reply. alone means that no other answers are expected soon.
 // ErrFenced means that a migration stops writes: until it is undone (a fence), or briefly during a failback (a hold).
 func (p *directCall) OnResult(reply machine.Reply, err error, alone bool) {
+	p.s.sampleEffect(p.call.Context(), p.m.name, p.call.Request(), &reply)
 	switch {
 	case err != nil:
 		p.fail(rpcerror.ProposalFailed(err))
@@ -148,7 +149,8 @@ func (p *directCall) fail(err error) {
 // finish records the duration of the call, and gives the memory of its request back.
 func (p *directCall) finish(err error, size int, count int64) {
 	p.s.endCall(p.call.Context(), p.m, p.start, err, p.call.Request(), nil)
-	p.s.logSlow(p.call.Context(), p.m, p.start, p.call.Request(), size, count)
+	p.s.timeCall(p.call.Context(), p.m,
+		finishedCall{start: p.start, err: err, request: p.call.Request(), bytes: size, count: count})
 	p.claim.Close()
 }
 

@@ -13,6 +13,7 @@ import (
 	"holdfast/internal/api/grpcserver"
 	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/cluster/health"
+	"holdfast/internal/cluster/watch"
 	"holdfast/internal/lib/wakeup"
 )
 
@@ -43,6 +44,11 @@ type eventStream struct {
 	onClose       func() // called when the call has ended; may be nil
 	finished      atomic.Bool
 
+	// For the record. The counters begin anew with each of its periods.
+	user            string
+	watches         *watch.Stream // nil for keep-alives
+	requests, bytes atomic.Int64
+
 	duringFault bool   // it was admitted while the member turned clients away
 	move        func() // ends the call so that its client opens it elsewhere, unless the client would lose by that
 }
@@ -55,6 +61,7 @@ func (s *Server) openEventStream(m *method, call streamConn, refusal error) grpc
 	stream := &eventStream{s: s, m: m, call: call, start: time.Now(), requireLeader: wantsLeader(ctx)}
 	stream.duringFault = s.turnsAway()
 	defer stream.s.recoverPanic(stream.m.full)
+	stream.user = s.Access.UserOf(ctx) // now, because a watch outlives its token
 	m.counts.started.Add(1)
 	err := refusal
 	if err == nil {
@@ -88,6 +95,7 @@ func (refusedHandler) Flush()         {}
 
 // received counts a request.
 func (a *eventStream) received(request []byte) {
+	a.requests.Add(1)
 	a.m.counts.received.Add(1)
 	a.s.codec.received.Add(uint64(len(request)))
 }
@@ -104,6 +112,7 @@ func (a *eventStream) send(head []byte, parts ...[]byte) {
 
 // countSent counts a message in the metrics.
 func (a *eventStream) countSent(bytes int) {
+	a.bytes.Add(int64(bytes))
 	a.m.counts.sent.Add(1)
 	a.s.codec.sent.Add(uint64(bytes))
 }
@@ -114,6 +123,7 @@ func (stream *eventStream) finish(err error) {
 		return
 	}
 	stream.s.monitor.remove(stream)
+	stream.sampleEnd()
 	if stream.onClose != nil {
 		stream.onClose()
 	}

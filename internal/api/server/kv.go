@@ -130,6 +130,7 @@ func (s *Server) readTxn(ctx context.Context, t *command.Txn) (*answer, error) {
 	s.activity.recordTxnReads(t)
 	if len(reply.Gaps) == 0 {
 		a := s.newAnswer(int64(reply.Revision), reply.Body)
+		a.ofReadTxn = true
 		s.large.chargeBudget(ctx, a) // takes the place of the reservation, which a body of some 100 KiB lacks
 		release()
 		return a, nil

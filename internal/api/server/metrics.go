@@ -106,6 +106,7 @@ func (s *Server) reportMetrics(r metric.Report) {
 		r <- prometheus.MustNewConstMetric(d, prometheus.CounterValue, float64(n), labels...)
 	}
 	for _, m := range s.methods {
+		m.requestTimes.report(r)
 		counter(startedDesc, m.counts.started.Load(), m.kind, m.service, m.name)
 		counter(receivedDesc, m.counts.received.Load(), m.kind, m.service, m.name)
 		counter(sentDesc, m.counts.sent.Load(), m.kind, m.service, m.name)
@@ -123,5 +124,6 @@ func (s *Server) reportMetrics(r metric.Report) {
 		}
 		versions.mu.RUnlock()
 	}
+	s.readTxnTimes.report(r)
 	s.health.report(r)
 }

@@ -18,6 +18,7 @@ import (
 	"holdfast/internal/cluster/revtime"
 	"holdfast/internal/config"
 	"holdfast/internal/feature/audit/history"
+	"holdfast/internal/feature/diagnose/record"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/throttle"
@@ -66,6 +67,7 @@ type Options struct {
 	CallPeer func(ctx context.Context, to ident.MemberID, method string, request []byte) ([]byte, error)
 	Writers  *throttle.Writers // large answers pause for them; nil means that nobody writes
 
+	Record  *record.Record   // of events and load; nil keeps the last hour in memory
 	Audit   Audit            // nil records nothing
 	Archive *history.Archive // history that the store has compacted; nil without an archive
 	Times   *revtime.Index   // when revisions were made; nil means unknown
@@ -92,6 +94,7 @@ func (o *Options) setDefaults() {
 	o.Logger = cmp.Or(o.Logger, zap.NewNop())
 	o.Metrics = cmp.Or(o.Metrics, prometheus.NewRegistry())
 	o.Times = cmp.Or(o.Times, new(revtime.Index))
+	o.Record = cmp.Or(o.Record, record.New(o.Settings.Name))
 	if o.Audit == nil {
 		o.Audit = noAudit{}
 	}

@@ -2,11 +2,17 @@ package server
 
 import (
 	"context"
+	"slices"
+	"sync"
+	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
+	"holdfast/internal/api/access"
 	"holdfast/internal/api/rpcerror"
+	"holdfast/internal/feature/diagnose/record"
 	"holdfast/internal/holdfastpb"
 )
 
@@ -21,13 +27,35 @@ func (o *overviewServer) Get(ctx context.Context, r *holdfastpb.OverviewRequest)
 	if r.OnlyListed && o.s.o.Listed != nil {
 		return &holdfastpb.OverviewResponse{Listed: o.s.o.Listed()}, nil
 	}
+	_, notRoot := o.s.Access.IdentifyFor(ctx, access.Admin)
+	return o.overview(ctx, notRoot == nil)
+}
+
+// overviewIncidents is how many incidents an overview has at most.
+const overviewIncidents = 20
+
+// overview returns the overview. The members are asked for their incidents at the same time as for their reports, so
+// that a silent one delays the response only once.
+func (o *overviewServer) overview(ctx context.Context, withIncidents bool) (*holdfastpb.OverviewResponse, error) {
 	if o.s.o.Overview == nil {
 		return nil, unimplemented("holdfast.v1.Overview", "Get")
 	}
+	var incidents *holdfastpb.EventsResponse
+	var asked sync.WaitGroup
+	if withIncidents {
+		asked.Go(func() {
+			since := time.Now().Add(-24 * time.Hour).UnixMilli()
+			q := &holdfastpb.EventsRequest{Since: since, Limit: overviewIncidents, Incidents: true}
+			incidents, _ = o.s.story(ctx, q) // the present state is of use without them
+		})
+	}
 	response, err := o.s.o.Overview(ctx)
+	asked.Wait()
 	if err != nil {
 		return nil, rpcerror.Status(err)
 	}
+	response = proto.CloneOf(response) // other callers share it
+	response.Incidents = incidents
 	return response, nil
 }
 
@@ -50,5 +78,10 @@ func (o *overviewServer) GetWithoutQuorum(ctx context.Context, r *holdfastpb.Ove
 	if err := o.s.Access.CheckWithoutQuorum(ctx, r.User, password); err != nil {
 		return nil, err
 	}
-	return o.Get(ctx, &holdfastpb.OverviewRequest{})
+	response, err := o.overview(ctx, true)
+	if incidents := response.GetIncidents(); incidents != nil {
+		// The password may be out of date, so it opens nothing about clients and keys.
+		incidents.Events = slices.DeleteFunc(incidents.Events, record.NamesClients)
+	}
+	return response, err
 }

@@ -44,10 +44,7 @@ func (r *activityRecorder) report() activityReport {
 	for keys, count := range readCounts {
 		result.Reads = append(result.Reads, busyRead{[]byte(keys.key), []byte(keys.end), count})
 	}
-	// The statistics are sampled once in each Interval, so the latest sample lies within the last two.
-	if recentStats := r.hour.Since(time.Now().Add(-2 * activity.Interval)); len(recentStats) > 0 {
-		result.Now = &recentStats[len(recentStats)-1]
-	}
+	result.Now = r.latest()
 	return result
 }
 

@@ -55,6 +55,7 @@ func proposeReply[R access.Proposable](ctx context.Context, s *Server, k command
 		case errors.Is(reply.Err, machine.ErrFenced) && awaitHold(ctx, s.node):
 			refused = reply.Err // also without effect, and the writes are allowed again
 		default:
+			s.sampleEffect(ctx, writeMethods[k], payload, &reply)
 			return reply, rpcerror.Outcome(reply, err)
 		}
 	}

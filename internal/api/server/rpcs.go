@@ -19,6 +19,7 @@ type rule struct {
 	state   bool          // it reads or writes the member's state for clients, so a member in quarantine refuses it
 	audited bool          // it changes something or is a login, so a refusal is audited
 	waits   bool          // it is unary and waits for other clients, so it needs a Permit like a stream
+	asksAll bool          // it waits for the statistics of all members, so it is not listed as slow
 	about   string        // what an error calls the request of a holdfast.v1 method; by default "the request"
 
 	// At most one of these is set, and serves the calls. If none is, the generated handler of the service does.
@@ -64,7 +65,8 @@ func (s *Server) newMethod(service, name, kind string, r rule) *method {
 	m := &method{rule: r, full: "/" + service + "/" + name, service: service, name: name, kind: kind, request: requestType(service, name)}
 	// Of the methods that use the state, only those that a learner serves can do without a majority.
 	m.freshness = access.FreshnessFor(m.state && !m.learner || s.needsMajority(m, nil))
-	s.activity.classify(m)
+	m.activityKind, m.operation = activityKind(service, name), operations[name]
+	m.requestTimes.label = requestLabel(service, name)
 	s.methods, s.byName[m.full] = append(s.methods, m), m
 	return m
 }
@@ -145,7 +147,8 @@ func (s *Server) registerServices() {
 		"RaiseMachineVersion": {policy: access.Admin, audited: true},
 	})
 	s.register(&holdfastpb.Overview_ServiceDesc, &overviewServer{s: s}, rules{
-		"Get":              {policy: access.AnyUser, learner: true, about: "the request for the overview"},
+		"Get": {policy: access.AnyUser, learner: true, asksAll: true,
+			about: "the request for the overview"},
 		"ArchiveKeys":      {policy: access.Admin, learner: true, about: "the request for the keys of the archive"},
 		"GetWithoutQuorum": {policy: access.Public, learner: true, about: "the request for the overview"}, // it checks a password itself
 	})

@@ -34,7 +34,6 @@ import (
 	"crypto/tls"
 	"net"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -153,7 +152,7 @@ type Server struct {
 	requestMemory *requestmem.Budget   // the memory for requests
 	registry      *prometheus.Registry // o.Metrics, and the server's own series, which are too many for activity to gather
 	activity      activityRecorder
-	lastBackup    atomic.Pointer[countedBackup]
+	readTxnTimes  requestTimes
 
 	methods        []*method          // every registered RPC, in the order of registration
 	byName         map[string]*method // by their full names
@@ -201,7 +200,8 @@ func New(n Node, o Options) *Server {
 	s.large.limiter = newBudgetLimiter(n.KV(), "large answers", lazyBytes, minLazyAnswers)
 	s.backups = newBudgetLimiter(n.KV(), "backups", transferBytes, minTransfers)
 	s.monitor = newStreamMonitor(s)
-	s.activity.s, s.activity.began, s.activity.beganRevision = s, time.Now(), n.KV().Revision()
+	s.activity.init(s)
+	s.readTxnTimes.label = "ReadonlyTxn"
 	s.health = newHealthChecks(s)
 	s.registerServices()
 	s.Ports = ports.New(ports.Options{
@@ -252,6 +252,7 @@ func (s *Server) GracefulStop(ctx context.Context) {
 	s.stopOnce.Do(func() { close(s.stopping) })
 	s.Ports.GracefulStop(ctx)
 	s.large.stop()
+	s.activity.wait(ctx)
 }
 
 // currentHeader returns a response header with the current revision and term.

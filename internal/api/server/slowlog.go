@@ -12,13 +12,27 @@ import (
 	"holdfast/internal/state/command"
 )
 
-// logSlow records the duration of a call. It writes the log line "request stats" for a call that
+// finishedCall is a unary call that has ended.
+type finishedCall struct {
+	start    time.Time
+	err      error
+	request  []byte // nil for services other than KV and Lease, whose calls are logged without details
+	bytes    int    // of the answer
+	count    int64  // of its keys
+	readOnly bool   // it is a transaction that only reads
+}
+
+// timeCall records the duration of a call. It writes the log line "request stats" for a call that
 // took longer than --warning-unary-request-duration, and for every call at debug level. The line contains
-// keys and sizes, but never values. request is nil for services other than KV and Lease, whose calls are
-// logged without details. bytes and count describe the answer, and are 0 if there is none.
-func (s *Server) logSlow(ctx context.Context, m *method, start time.Time, request []byte, bytes int, count int64) {
-	took := time.Since(start)
-	s.activity.record(ctx, m, start, took, request)
+// keys and sizes, but never values.
+func (s *Server) timeCall(ctx context.Context, m *method, c finishedCall) {
+	took := time.Since(c.start)
+	s.activity.record(ctx, m, &c, took)
+	if c.readOnly {
+		s.readTxnTimes.observe(took, c.err)
+	} else {
+		m.requestTimes.observe(took, c.err)
+	}
 	level := zap.WarnLevel
 	if took <= s.o.Settings.WarningUnaryRequestDuration {
 		level = zap.DebugLevel
@@ -29,18 +43,19 @@ func (s *Server) logSlow(ctx context.Context, m *method, start time.Time, reques
 	}
 	remote := cmp.Or(listener.RemoteAddress(ctx), "No remote client info.")
 	requestSize, responseSize, responseCount := -1, -1, int64(-1)
-	if request != nil {
-		requestSize, responseSize, responseCount = len(request), bytes, count
+	if c.request != nil {
+		requestSize, responseSize, responseCount = len(c.request), c.bytes, c.count
 	}
 	entry.Write(
-		zap.Time("start time", start),
+		zap.Time("start time", c.start),
 		zap.Duration("time spent", took),
 		zap.String("remote", remote),
 		zap.String("response type", m.full),
 		zap.Int("request size", requestSize),
 		zap.Int64("response count", responseCount),
 		zap.Int("response size", responseSize),
-		zap.String("request content", describe(m.name, request)),
+		zap.String("request content", describe(m.name, c.request)),
+		zap.String("user", s.Access.UserOf(ctx)),
 	)
 }
 

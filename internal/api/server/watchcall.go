@@ -52,6 +52,7 @@ func (s *Server) openWatch(a *eventStream) (grpcserver.StreamHandler, error) {
 		return nil, status.Error(codes.ResourceExhausted, "etcdserver: "+err.Error())
 	}
 	_, stream.TakesPieces = a.call.(*grpcserver.Call)
+	a.watches = stream
 	stream.Notify(a.call.Ready)
 	w := &watchCall{eventStream: a, stream: stream, sender: watchSender{s: s, sendMessage: a.send}}
 	interval := s.progressInterval(client)

@@ -40,7 +40,7 @@ type tool struct {
 // and backup, it adds their offline subcommands to them.
 func AddTo(root *cobra.Command) {
 	(&tool{}).addTo(root)
-	root.AddCommand(secretCommand(), certificateCommand(), consoleCommand())
+	root.AddCommand(secretCommand(), certificateCommand(), consoleCommand(), eventsCommand())
 	root.AddCommand(inspectCommand(), doctorCommand(), statusCommand(), (&tool{}).keyCommand())
 }
 

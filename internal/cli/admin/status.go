@@ -19,6 +19,7 @@ import (
 	"holdfast/internal/cli/terminal"
 	"holdfast/internal/feature/diagnose/doctor"
 	"holdfast/internal/lib/shell"
+	"holdfast/internal/lib/timetext"
 )
 
 // statusCommand returns the command "status", whose exit code tells the health of the cluster.
@@ -29,7 +30,8 @@ func statusCommand() *cobra.Command {
 		Long: "Shows on one screen the health of the cluster, its members, alarms, backups and certificates, and the next step.\n" +
 			"One member is enough, even without a quorum. With passwords, that needs a user with the role root. It changes nothing.\n\n" +
 			"Exits with 0 if the cluster is healthy, 1 if there are warnings, 2 if it is degraded or unavailable, and 3 if no member\n" +
-			"has reported its state.",
+			"has reported its state. The role root also sees the latest incidents of 24 hours,\n" +
+			"which do not affect the exit code.",
 	}
 	f := connect.NewProgram(c)
 	c.Args = cmdline.Args(cobra.NoArgs, "status takes no arguments: specify the cluster with --endpoints")
@@ -106,6 +108,7 @@ func statusScreen(cmd *cobra.Command, s *doctor.Summary) string {
 			b.WriteString(wrap("- ", line, screen))
 		}
 	}
+	b.WriteString(incidentLines(s.Incidents, screen))
 	if v.Health.ExitCode() > 1 { // worse than warnings
 		b.WriteString("\nWhat to do:\n")
 		for i, step := range v.Steps {
@@ -116,6 +119,21 @@ func statusScreen(cmd *cobra.Command, s *doctor.Summary) string {
 		fmt.Fprintf(&b, "\nNext: %s\n", v.Next)
 	}
 	return b.String()
+}
+
+// shownIncidents is how many incidents the screen lists.
+const shownIncidents = 3
+
+// incidentLines returns the newest incidents under a heading, or "" if there are none.
+func incidentLines(incidents []doctor.Incident, screen terminal.Screen) string {
+	if len(incidents) == 0 {
+		return ""
+	}
+	text := "\nLatest incidents (\"holdfast events\" shows all):\n"
+	for _, i := range incidents[max(len(incidents)-shownIncidents, 0):] {
+		text += wrap(timetext.Local(time.Unix(i.Time, 0)).Format(time.TimeOnly)+"  ", i.Text, screen)
+	}
+	return text
 }
 
 // writeMembers writes a table of the members. Without a quorum the raft index

@@ -13,7 +13,8 @@ var commandGroups = []struct {
 }{
 	{"Run a member:", []string{"serve", "dev"}},
 	{"Read and write keys:", []string{"get", "put", "del", "edit", "txn", "watch", "lease", "lock", "elect", "ls", "find", "du", "history", "undelete", "export", "load", "context"}},
-	{"Check a cluster:", []string{"status", "doctor", "console", "top", "endpoint", "alarm", "check", "inspect", "hashkv"}},
+	{"Check a cluster:", []string{"status", "events", "doctor", "console", "top", "endpoint", "alarm",
+		"check", "inspect", "hashkv"}},
 	{"Maintain a cluster:", []string{"member", "move-leader", "upgrade", "downgrade", "compaction", "defrag"}},
 	{"Back up and restore:", []string{"backup", "archive", "restore", "snapshot"}},
 	{"Secure a cluster:", []string{"secret", "certificate", "key", "auth", "user", "role", "can", "audit"}},

@@ -27,3 +27,26 @@ func ParseTime(flag, text string, now time.Time) (time.Time, error) {
 	}
 	return t, nil
 }
+
+// ParsePeriod reads the values of --since and --until, and returns milliseconds since 1970. Without --until, end is 0.
+// Without --since, the period has the given length.
+func ParsePeriod(since, until string, length time.Duration, now time.Time) (start, end int64, err error) {
+	last := now
+	if until != "" {
+		if last, err = ParseTime("until", until, now); err != nil {
+			return 0, 0, err
+		}
+		end = max(last.UnixMilli(), 1)
+	}
+	first := last.Add(-length)
+	if since != "" {
+		if first, err = ParsePastTime("since", since, now); err != nil {
+			return 0, 0, err
+		}
+	}
+	if until != "" && last.Before(first) {
+		return 0, 0, BadArguments("--until is %s, which is before --since, %s", timetext.Format(last),
+			timetext.Format(first))
+	}
+	return max(first.UnixMilli(), 0), end, nil
+}

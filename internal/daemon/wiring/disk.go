@@ -16,6 +16,7 @@ func (m *Member) fitDisk() {
 	if usage, err := m.o.FS.GetDiskUsage(m.dir.Path()); err == nil {
 		total = usage.TotalBytes
 	}
+	m.diskBytes = total
 	m.o.Sizes.fit(config.DiskReserve(total))
 	m.minFree = m.config.Reserve(total)
 	m.spool = m.config.Spool(total)
@@ -24,6 +25,9 @@ func (m *Member) fitDisk() {
 			"lower it, or omit it for a default based on the disk size", zap.Uint64("min-free-bytes", m.minFree), zap.Uint64("disk-bytes", total))
 	}
 }
+
+// DiskBytes returns the size of the data directory's disk at the start, or 0 if it is unknown.
+func (m *Member) DiskBytes() uint64 { return m.diskBytes }
 
 // mergePause is how long the store waits after it has given up a merge for lack of disk space.
 const mergePause = time.Second

@@ -43,6 +43,7 @@ import (
 	"holdfast/internal/feature/recovery/archiver"
 	"holdfast/internal/feature/recovery/objstore"
 	"holdfast/internal/lib/crypt"
+	"holdfast/internal/lib/event"
 	"holdfast/internal/lib/filelimit"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/metric"
@@ -66,6 +67,11 @@ type Options struct {
 	Registerer prometheus.Registerer // for the metrics
 	Sizes      Sizes
 	Keys       *crypt.Keyring // of --encryption-key and --recovery-key; nil without them
+
+	// Events is node.Config.Events.
+	Events event.Sink
+	// OnApplied is added to node.Config.OnApplied.
+	OnApplied []func(*machine.Pending)
 
 	// AwaitKey is datadir.KeyOptions.Retry.
 	AwaitKey func(try func(context.Context) error) error
@@ -148,6 +154,8 @@ type Member struct {
 	minFree uint64 // disk space that must stay free, in bytes
 	spool   int64  // how many bytes may wait for the archive
 
+	diskBytes uint64 // see DiskBytes
+
 	postponed atomic.Int64 // when a postponed merge was last logged, in Unix seconds
 
 	marks        datadir.Marks // at the start
@@ -172,6 +180,9 @@ type Member struct {
 
 // Dir returns the member's data directory, which is open and locked.
 func (m *Member) Dir() *datadir.Dir { return m.dir }
+
+// Files returns the file system for further files in the data directory. It encrypts if the directory is encrypted.
+func (m *Member) Files() vfs.FS { return m.dir.Encrypting(m.o.FS) }
 
 // Node returns the member's node.
 func (m *Member) Node() *node.Node { return m.node }
@@ -280,7 +291,8 @@ func (m *Member) open() error {
 		Sweeping:        m.o.Sweeping,
 		Stores:          stores,
 		Observer:        m.guard,
-		OnApplied:       []func(*machine.Pending){m.times.OnApplied, m.recent.OnApplied},
+		OnApplied:       append([]func(*machine.Pending){m.times.OnApplied, m.recent.OnApplied}, m.o.OnApplied...),
+		Events:          m.o.Events,
 		BeforeApply:     m.o.BeforeApply,
 		Writers:         m.debt.writers,
 	})

@@ -27,6 +27,7 @@
 //	store-N/       a store (package store); N grows, and one of them is current
 //	store-N/incoming/  the received part of a snapshot (package snapshot); the store is unfinished while it exists
 //	scratch/       temporary files, such as a snapshot for a client; removed when the directory is opened
+//	record/        events and load of the last days (package record); the member works without it
 //	fixtures/      certificates that the member has created for itself (package tlsconf)
 //	removed/ID/    the data directory of an earlier member, which the cluster has removed; only an operator deletes it
 //	*.tmp          new version of a text file before it is renamed; removed when the directory is opened
@@ -111,6 +112,7 @@ const (
 	logName        = "log"
 	scratchName    = "scratch"
 	spoolName      = "spool"
+	recordName     = "record"
 	incomingName   = "incoming" // in the directory of a store
 	fixturesName   = "fixtures"
 	tmpSuffix      = ".tmp"

@@ -137,16 +137,18 @@ func (d *Dir) makeKey() error {
 	})
 }
 
-// removeOldKey removes an earlier member's file KEYS from a new directory. That member's spool, its changes queued for
-// the continuous backup, goes first unless neither member is encrypted: the new one could not read it, or it would be
-// unencrypted data in an encrypted directory.
+// removeOldKey removes an earlier member's file KEYS from a new directory. That member's record and its spool (the
+// changes queued for the continuous backup) go first unless neither member is encrypted: the new one could not read
+// them, or they would be unencrypted data in an encrypted directory.
 func (d *Dir) removeOldKey() error {
 	_, exists, err := d.readSealed(keysName)
 	if err != nil || !exists && !d.Encrypted() {
 		return err
 	}
-	if err := d.fs.RemoveAll(d.SpoolDir()); err != nil {
-		return fmt.Errorf("remove %s: %w", d.SpoolDir(), err)
+	for _, path := range []string{d.SpoolDir(), d.RecordDir()} {
+		if err := d.fs.RemoveAll(path); err != nil {
+			return fmt.Errorf("remove %s: %w", path, err)
+		}
 	}
 	if err := d.sync(); err != nil || !exists {
 		return err

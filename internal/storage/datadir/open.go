@@ -228,7 +228,7 @@ func (d *Dir) removeTemporary(names []string) error {
 // warnOfForeign adds a warning for each of names that is not Holdfast's, and for each copy of etcd's data that an
 // import has kept. lost+found is accepted, because file systems create it.
 func (d *Dir) warnOfForeign(names []string) {
-	own := []string{lockName, logName, scratchName, spoolName, fixturesName, removedName, "lost+found"}
+	own := []string{lockName, logName, scratchName, spoolName, recordName, fixturesName, removedName, "lost+found"}
 	if d.Nested() {
 		own = append(own, snapName)
 	} else if slices.Contains(names, snapName) {

@@ -65,11 +65,12 @@ type slowCall struct {
 	Method  string    `json:"method"`
 	Client  string    `json:"client,omitempty"`
 	Request string    `json:"request,omitempty"`
+	User    string    `json:"user,omitempty"`
 }
 
 // TopCommand returns the command top.
 func TopCommand(f *connect.Program) *cobra.Command {
-	var delimiter string
+	var delimiter, since, until string
 	var limit int64
 	var interval time.Duration
 	cmd := &cobra.Command{
@@ -79,15 +80,23 @@ func TopCommand(f *connect.Program) *cobra.Command {
 see. A prefix is left out if a longer one, or a key, has 90% of its rate. The first lines are what each member did in its last
 seconds. If a member did not answer, its reads and calls are missing.
 
-At a terminal the screen is refreshed until you press Ctrl-C or, on Linux, q. Otherwise it is printed once.`,
+At a terminal the screen is refreshed until you press Ctrl-C or, on Linux, q. Otherwise it is printed once.
+
+With --since or --until, it shows who caused the load in that period, from the records of all members: users,
+addresses and prefixes with their calls, traffic, growth, deletions and watches. Only the role root sees users and
+addresses. The period is widened to whole minutes, or within the last hour to steps of 10 seconds.`,
 		Example: `  top
   top /registry/ --interval=10s
+  top --since=03:00 --until=03:10
   top -w json --text`,
 	}
 	flags := cmd.Flags()
 	flags.StringVar(&delimiter, "delimiter", "/", "the delimiter that ends a prefix")
 	flags.Int64Var(&limit, "limit", 10, "how many entries each list has at most, up to 1000; at a terminal, as many of them as fit")
 	flags.DurationVar(&interval, "interval", 2*time.Second, "how often the screen is refreshed")
+	flags.StringVar(&since, "since", "", "show the period that begins at this `time`, or this long ago")
+	flags.StringVar(&until, "until", "",
+		"show the period that ends at this `time`, or this long ago; by default it has 5m")
 	cmd.Args = cmdline.Args(cobra.MaximumNArgs(1), "top needs one prefix or none, and got %d arguments")
 	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
 		switch {
@@ -95,6 +104,9 @@ At a terminal the screen is refreshed until you press Ctrl-C or, on Linux, q. Ot
 			return cmdline.BadArguments("--limit must be from 1 to 1000")
 		case interval < 100*time.Millisecond:
 			return cmdline.BadArguments("--interval must be 100ms or more")
+		case since != "" || until != "":
+			return topOfPeriod(cmd, f, since, until,
+				&holdfastpb.LoadRequest{Prefix: []byte(cmp.Or(args...)), Limit: limit})
 		}
 		r := &holdfastpb.BusiestRequest{Delimiter: []byte(delimiter), Limit: limit}
 		r.Prefix = []byte(cmp.Or(args...))
@@ -147,8 +159,7 @@ func fetchTopReport(ctx context.Context, client holdfastpb.BrowseClient, r *hold
 		if call.Client == fmt.Sprint(connection.LocalAddr) { // this command's own log-in
 			continue
 		}
-		method := call.Method[strings.LastIndexByte(call.Method, '/')+1:]
-		b.Slowest = append(b.Slowest, slowCall{time.UnixMilli(call.Time), call.Seconds, call.Member, method, call.Client, call.Request})
+		b.Slowest = append(b.Slowest, slowCallOf(call))
 	}
 	for _, m := range busiest.Members {
 		p := m.GetNow()
@@ -206,6 +217,9 @@ func (b *topReport) lines(maxEntries int, formatKey func([]byte) string) (lines 
 		request := c.Request
 		if twwidth.Width(request) > maxRequestColumns {
 			request = twwidth.Truncate(request, maxRequestColumns) + "..."
+		}
+		if c.User != "" {
+			request = strings.TrimSpace(request + " user:" + strconv.Quote(c.User))
 		}
 		add("%10s  %s %s %s %s %s", milliseconds(c.Seconds), timetext.Local(c.Time).Format("15:04:05Z07:00"), c.Member, c.Client, c.Method, request)
 	}

@@ -122,24 +122,6 @@ func TestQuantile(t *testing.T) {
 	}
 }
 
-// An hour of points is kept, and comes in order.
-func TestHour(t *testing.T) {
-	var h Hour
-	began := time.Now()
-	for i := range hourPoints + 10 {
-		h.Add(Point{At: began.Add(time.Duration(i) * Interval)})
-	}
-	points := h.Since(time.Time{})
-	if len(points) != hourPoints || !points[0].At.Equal(began.Add(10*Interval)) || len(h.Since(points[5].At)) != hourPoints-6 {
-		t.Errorf("%d points from %v on", len(points), points[0].At.Sub(began))
-	}
-	for i := range points[1:] {
-		if !points[i+1].At.After(points[i].At) {
-			t.Fatal("the points are not in order")
-		}
-	}
-}
-
 func BenchmarkReads(b *testing.B) {
 	var r Reads
 	key := point("/registry/pods/default/one")

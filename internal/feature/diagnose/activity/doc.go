@@ -1,5 +1,5 @@
 // Package activity remembers what a member was busy with: a sample of the reads of the last minutes,
-// the slowest calls, and statistics of the last hour.
+// the slowest calls, and histograms of durations. Package record keeps the past.
 //
 // Invariants:
 //
@@ -7,5 +7,5 @@
 //	L2  The memory is bounded: about 1 MB, and 5 MB at most, where keys are long.
 //
 // Use: call Reads.Observe, Slow.Observe and Durations.Observe for each call. One goroutine calls Tick once a
-// second, and adds a point to the Hour now and then.
+// second.
 package activity

@@ -25,6 +25,7 @@ type Call struct {
 	Took    time.Duration
 	Method  string
 	Client  string // its address
+	User    string
 	Request string // without values
 }
 

@@ -30,6 +30,7 @@ func checkAll(f *facts) *findingList {
 	f.checkAddresses(r)
 	f.checkSecrets(r, members)
 	f.checkKeys(r)
+	f.checkBackups(r)
 	f.checkPeerLists(r, members)
 	for _, m := range members {
 		f.checkMember(r, m)

@@ -100,7 +100,14 @@ func (f *facts) checkOwnCertificates(r *findingList, m *endpointState) {
 
 // checkAddresses reports advertised loopback URLs that other machines would need, and endpoints open to anybody.
 func (f *facts) checkAddresses(r *findingList) {
-	elsewhere := len(f.members) > 1 // clients may run on other machines than a member
+	// If all peer URLs are loopback addresses, the cluster is on one machine on purpose, as that of "holdfast dev" is.
+	severalMachines := len(f.members) > 1 && slices.ContainsFunc(f.members, func(m *etcdserverpb.Member) bool {
+		return slices.ContainsFunc(m.PeerURLs, func(u string) bool {
+			a, err := parseEndpoint(u, false)
+			return err != nil || !a.isLoopback()
+		})
+	})
+	elsewhere := severalMachines // clients may run on other machines than a member
 	for _, m := range f.endpoints {
 		elsewhere = elsewhere || m.advertisedBy == "" && m.host != "" && !m.isLoopback()
 	}
@@ -111,7 +118,7 @@ func (f *facts) checkAddresses(r *findingList) {
 			}
 		}
 		for _, u := range member.PeerURLs {
-			if a, err := parseEndpoint(u, false); err == nil && a.isLoopback() && len(f.members) > 1 {
+			if a, err := parseEndpoint(u, false); err == nil && a.isLoopback() && severalMachines {
 				r.add("peer-localhost", "name", nameOf(member), "url", u)
 			}
 		}

@@ -42,8 +42,7 @@ func TestTwoMembersAndThenOne(t *testing.T) {
 	a, b := members[0], members[1]
 	found := examine(t, nil, a.client)
 	expect(t, found, "even-voters", "The cluster has 2 voting members; it tolerates no more failures than 1 would.")
-	expect(t, found, "peer-localhost", "The member m2 has the peer URL "+b.peer+", which only members on the same machine reach.")
-	expect(t, found, "advertised-localhost", "The member m1 advertises "+a.client+" to clients, which works only for clients on the same machine.")
+	absent(t, found, "peer-localhost", "advertised-localhost") // all members are on one machine
 	absent(t, found, "no-quorum", "no-leader", "member-silent", "hash-differs", "clocks-apart", "leader-changes", "not-ready")
 	if ExitCode(found) != 1 {
 		t.Errorf("the code is %d", ExitCode(found))

@@ -85,6 +85,8 @@ var memberConditions = []Condition{
 	{"audit-fails", Error, "The member at {endpoint} cannot write its audit file.",
 		"Its log gives the reason. With --audit-required it refuses changes meanwhile. Make the directory of --audit-log writable for the member, and check that it has free space. " +
 			"Under systemd, the directory must be in ReadWritePaths."},
+	{"backups-stopped", Warning, "Backups were stored every {interval}, but the last one is {period} old.",
+		"Check the backup job and its destination. If you have ended it, this warning ends in a week."},
 	{"archive-fails", Warning, "The member at {endpoint} cannot use the archive, or knows that a restore from it would fail.",
 		"\"holdfast archive\" gives the reason, and says whether changes are kept meanwhile. Make the directory or bucket of --archive reachable and writable for the member, and check that it has free space."},
 	{"follow-broken", Error, "The cluster of {endpoint} can no longer catch up with the cluster that it follows.",

@@ -26,6 +26,8 @@ type Summary struct {
 	Following      Following `json:"following"`
 	Facts          []Fact    `json:"facts"` // alarms, backups, following and certificates in words
 	MachineVersion uint32    `json:"machineVersion"`
+
+	Incidents []Incident `json:"incidents,omitempty"` // the newest 20; only for the role root
 }
 
 // Member is the state of one member.
@@ -71,7 +73,7 @@ type Alarm struct {
 type Backups struct {
 	Revision string  `json:"revision"` // of the last backup; empty if none is known
 	Time     int64   `json:"time"`     // of that revision; 0 if it is unknown
-	Ran      float64 `json:"ran"`      // when it began; 0 if the member that has sent it was restarted since
+	Ran      float64 `json:"ran"`      // when it was stored; 0 if the member that has sent it does not answer
 	Archive  bool    `json:"archive"`  // whether the cluster writes an archive
 	Archived string  `json:"archived"` // the last revision in it
 	Until    float64 `json:"until"`    // the time of that revision
@@ -127,6 +129,7 @@ func summarize(f *facts) *Summary {
 	if f.overview == nil && !f.hasQuorum() {
 		none = "unknown without a leader"
 	}
+	s.Incidents = f.incidents()
 	s.Backups, s.Following = f.backups(), f.following()
 	s.Facts = []Fact{
 		{"Alarms", cmp.Or(enumerate(alarms), none)},

@@ -47,16 +47,21 @@ func (t *Traffic) Add(i command.Interval, times int64) {
 	if !t.source.Readable.Cover(i) {
 		return
 	}
-	name, isPrefix := i.Start, i.Shape != command.Point
-	if isPrefix {
-		name = commonPrefix(i)
-	}
+	name, isPrefix := NameOf(i)
 	if maxLen := len(t.prefix) + maxBusyKeyBytes; len(name) > maxLen {
 		name, isPrefix = name[:maxLen], true
 	}
 	if bytes.HasPrefix(name, t.prefix) {
 		t.times[accessKey{string(name), isPrefix}] += times
 	}
+}
+
+// NameOf returns the only key of an interval, or the prefix that its keys share.
+func NameOf(i command.Interval) (name []byte, isPrefix bool) {
+	if i.Shape == command.Point {
+		return i.Start, false
+	}
+	return commonPrefix(i), true
 }
 
 // commonPrefix returns the longest prefix that all keys of an interval share. That includes the byte which etcd's prefix ranges

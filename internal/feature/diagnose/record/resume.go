@@ -1,0 +1,70 @@
+package record
+
+import (
+	"google.golang.org/protobuf/proto"
+
+	"holdfast/internal/holdfastpb"
+	"holdfast/internal/lib/event"
+)
+
+// resume reads what the member's last run has left. The writer calls it before it writes anything.
+func (r *Record) resume(in folder) {
+	frames, _ := r.backups.newest(in, keptBackups)
+	earlier := decodeEvents(frames)
+	r.mu.Lock()
+	r.mu.lastBackups = append(earlier, r.mu.lastBackups...)
+	r.mu.Unlock()
+
+	lastPeriod := r.completeLastMinute(in)
+	frames, intact := r.events.newest(in, 1)
+	for _, last := range decodeEvents(frames) {
+		if endsRun(event.Kind(last.Kind)) {
+			return
+		}
+		// The time is the last one at which the member is known to have run. Story corrects it.
+		crash := &holdfastpb.RecordedEvent{Time: max(last.Time, lastPeriod), Kind: string(event.Crashed),
+			Member: r.name,
+			Text:   r.name + " crashed, was killed or lost power"}
+		if !intact {
+			crash.Text = r.name + " may have crashed: its record is damaged and shows no stop"
+		}
+		r.events.addFirst(encode(crash.Time, crash))
+	}
+}
+
+// endsRun reports whether an event is the last one before the member starts again.
+func endsRun(kind event.Kind) bool {
+	return kind == event.Stopped || kind == event.Failed || kind == event.Crashed
+}
+
+// completeLastMinute makes a minute of the periods that a crash has left without one. They often show its cause. It
+// returns the end of the last period, or 0.
+func (r *Record) completeLastMinute(in folder) (end int64) {
+	covered := int64(0)
+	if minutes, _ := r.minutes.newest(in, 1); len(minutes) > 0 {
+		covered = minutes[0].time()
+	}
+	var minute *holdfastpb.Period
+	frames, _ := r.recent.newest(in, int(minuteMillis/intervalMillis))
+	for _, f := range frames {
+		end = f.time()
+		if p := decodePeriod(f, true); p != nil && end > covered {
+			minute = mergePeriods(minute, p)
+		}
+	}
+	if minute != nil {
+		shrink(minute, r.periodBytes())
+		r.minutes.addFirst(encode(minute.Point.Time, minute))
+	}
+	return end
+}
+
+// decodeEvents returns the events in frames.
+func decodeEvents(frames []frame) (events []*holdfastpb.RecordedEvent) {
+	for _, f := range frames {
+		if e := new(holdfastpb.RecordedEvent); proto.Unmarshal(f.body(), e) == nil {
+			events = append(events, e)
+		}
+	}
+	return events
+}
