@@ -15,6 +15,14 @@ import (
 	"holdfast/internal/testkit/membertest"
 )
 
+func manualPage(t *testing.T, name string) string {
+	text, err := os.ReadFile("../../docs/operations/" + name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
+}
+
 // monitoringExpressions returns the expressions of the alert rules and the dashboard.
 func monitoringExpressions(t *testing.T) (expressions []string) {
 	t.Helper()
@@ -24,15 +32,23 @@ func monitoringExpressions(t *testing.T) (expressions []string) {
 	}
 	var rules struct {
 		Groups []struct {
-			Rules []struct{ Alert, Expr string }
+			Rules []struct {
+				Alert, Expr string
+				Annotations map[string]string
+			}
 		}
 	}
 	if err := yaml.Unmarshal(text, &rules); err != nil {
 		t.Fatal(err)
 	}
+	advice := manualPage(t, "alerts.md")
 	for _, g := range rules.Groups {
 		for _, r := range g.Rules {
 			expressions = append(expressions, r.Expr)
+			link := "docs/operations/alerts.md#" + strings.ToLower(r.Alert)
+			if r.Annotations["runbook_url"] != link || !strings.Contains(advice, "\n## "+r.Alert+"\n") {
+				t.Errorf("the alert %s needs the runbook_url %s, and a section there", r.Alert, link)
+			}
 		}
 	}
 	text, err = os.ReadFile("../../monitoring/dashboard.json")
@@ -66,7 +82,7 @@ func TestMonitoring(t *testing.T) { membertest.Virtual(t, testMonitoring) }
 func testMonitoring(t *testing.T) {
 	c := membertest.NewCluster(t, 3)
 	c.Start(c.Members...)
-	client := c.Client(c.Members...)
+	client := c.Client(c.Members[0])
 	c.Put(client, "k", "v")
 	watching := client.Watch(within(t), "k")
 	c.Put(client, "k", "w")
@@ -108,6 +124,12 @@ func testMonitoring(t *testing.T) {
 		}
 		return nil
 	})
+	reference, metrics := manualPage(t, "metrics.md"), page(t, "http://"+c.Members[0].ClientAddress+"/metrics")
+	for _, m := range regexp.MustCompile(`# TYPE (holdfast_\w+) (\w+)`).FindAllStringSubmatch(metrics, -1) {
+		if !strings.Contains(reference, "`"+m[1]+"` | "+m[2]) {
+			t.Errorf("metrics.md lacks the %s %s", m[2], m[1])
+		}
+	}
 }
 
 // TestMetricNames checks that every metric of etcd either exists with etcd's type, or is listed as
