@@ -15,6 +15,7 @@ var (
 	readPaths = []string{
 		"kv/range", "lease/leases", "lease/timetolive", "cluster/member/list", "maintenance/status",
 		"browse/level", "browse/search", "browse/largest", "browse/can", "browse/busiest", "browse/figures", "browse/queues", "browse/leases",
+		"browse/events", "browse/load",
 		"history/versions", "auth/status", "auth/user/get", "auth/user/list", "auth/role/get", "auth/role/list",
 	}
 	writePaths = []string{

@@ -212,6 +212,7 @@ type sessionInfo struct {
 	User    string `json:"user"`    // empty without authentication
 	Signed  bool   `json:"signed"`  // with a password, so that signing out means something
 	MayEdit bool   `json:"mayEdit"` // editing can be switched on
+	Root    bool   `json:"root"`    // it may read events
 	Editing bool   `json:"editing"`
 	Outage  bool   `json:"outage"` // the password was checked without a quorum, so only the overview is shown
 }
@@ -221,6 +222,7 @@ func (c *Console) sessionInfo(r *http.Request, n *session) sessionInfo {
 	v := sessionInfo{Member: c.config.Name, ID: c.config.ID, Version: server.Version, SignIn: !ok}
 	if ok {
 		v.User, v.Signed, v.MayEdit, v.Editing = name, n.login != nil, c.mayEdit(r), n.editing.Load()
+		v.Root = n.outage == nil && c.config.Server.Access.IsAdmin(name)
 	}
 	if ok && n.outage != nil {
 		v.Signed, v.MayEdit, v.Outage = true, false, true

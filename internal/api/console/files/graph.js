@@ -1,8 +1,13 @@
 // A line graph over time, with axes and the values under the pointer.
 import { el, fill, svg } from './dom.js'
-import { timeOfDay } from './text.js'
+import { shown, timeOfDay } from './text.js'
 
-/** @typedef {{time: number} & Record<string, number | string | undefined>} Point time is in ms since 1970; a missing field is 0 */
+/** @import { Event } from './events.js' */
+
+/**
+ * @typedef {{time: number} & Record<string, number | string | null | undefined>} Point
+ * time is the end of its interval, in ms since 1970. A missing field is 0, and null means that there is no record.
+ */
 
 /**
  * @typedef {object} Unit
@@ -13,7 +18,8 @@ import { timeOfDay } from './text.js'
  * @property {boolean} [sparse] 0 means that nothing was measured
  */
 
-const timeSteps = [1, 2, 5, 10, 15].map(minutes => minutes * 60e3)
+const timeSteps = [1, 2, 5, 10, 15, 120, 360, 2880].map(minutes => minutes * 60e3)
+const day = 24 * 3600e3
 
 /**
  * ticks returns round numbers from 0 to at least most.
@@ -29,6 +35,8 @@ export function ticks(most, least) {
 
 /** @type {(time: number) => string} */
 const clock = time => new Date(time).toLocaleTimeString('en-GB', { timeStyle: 'short' })
+/** @type {(time: number) => string} */
+const date = time => new Date(time).toLocaleDateString('en-GB', { day: 'numeric', month: 'short' })
 
 /** @type {(element: HTMLElement, side: 'left' | 'bottom', share: number) => HTMLElement} */
 function placed(element, side, share) {
@@ -40,30 +48,65 @@ function placed(element, side, share) {
  * graph makes a graph.
  * @param {string} title
  * @param {Unit} unit
- * @param {string[][]} lines up to four, each a label and a field of the points
+ * @param {string[][]} lines each a label and a field of the points
  * @param {(time: number | null) => void} pointed is called with the time under the pointer, so that all graphs can show it
+ * @param {(since: number, until: number) => void} [selected] is called after a click, a drag or Enter
  */
-export function graph(title, unit, lines, pointed) {
+export function graph(title, unit, lines, pointed, selected) {
   const drawing = svg('svg', { viewBox: '0 0 1000 1000', preserveAspectRatio: 'none', 'aria-hidden': 'true' })
   const [yAxis, xAxis, cursor, legend] = ['y-axis', 'x-axis', 'cursor', 'legend'].map(name => el('div', { class: name }))
   const tip = el('div', { class: 'tip', hidden: true })
-  const plot = el('div', { class: 'plot', tabindex: '0', role: 'img' }, yAxis, xAxis, drawing, cursor, tip)
+  const band = el('div', { class: 'band', hidden: true })
+  const eventMarks = el('div', { class: 'marks' })
+  const plot = el('div', { class: 'plot', tabindex: '0', role: 'img' },
+    band, yAxis, xAxis, drawing, eventMarks, cursor, tip)
   /** @type {Point[]} */
   let points = []
-  let [from, span, top] = [0, 1, 1]
+  /** @type {Event[]} */
+  let events = []
+  let [from, span, top, interval] = [0, 1, 1, 1]
+  /** @type {number[] | null} the selected times */
+  let selection = null
+  /** @type {number | null} the time at which a drag has begun */
+  let pressed = null
   /** @type {number | null} */
   let at = null
   let own = false // the pointer or the focus is in this graph
 
   /** @type {(p: Point, field: string) => number | null} */
-  const read = (p, field) => Number(p[field] ?? 0) || (unit.sparse ? null : 0)
+  const read = (p, field) => Number(p[field] ?? 0) || (unit.sparse || p[field] === null ? null : 0)
   /** @param {Point} p */
   const values = p => lines.map(([label, field], i) => {
     const n = read(p, field)
-    return el('span', {}, el('i', { class: 'line' + i }), label + ' ', el('strong', {}, n === null ? '–' : unit.value(n)))
+    return el('span', {}, el('i', { class: 'line' + i }), shown(label + ' '),
+      el('strong', {}, n === null ? '–' : unit.value(n)))
   })
   /** @param {number} time */
   const nearest = time => points.reduce((best, p, i) => Math.abs(p.time - time) < Math.abs(points[best].time - time) ? i : best, 0)
+
+  /** @param {number} time */
+  const shareOf = time => Math.max(0, Math.min(1, (time - from) / span))
+
+  /** @param {number[] | null} times */
+  function highlight(times) {
+    selection = times
+    band.hidden = !times || times[1] < from || times[0] > from + span
+    if (times) placed(band, 'left', shareOf(times[0])).style.width = 100 * (shareOf(times[1]) - shareOf(times[0])) + '%'
+  }
+
+  /**
+   * selectPeak selects the highest point near a time, because a spike may be only one pixel wide.
+   * @param {number} time
+   * @param {number} reach in ms
+   */
+  function selectPeak(time, reach) {
+    if (!points.length) return
+    /** @param {Point} p */
+    const height = p => Math.max(...lines.map(([, field]) => read(p, field) ?? 0))
+    const peak = points.filter(p => Math.abs(p.time - time) <= reach)
+      .reduce((best, p) => height(p) > height(best) ? p : best, points[nearest(time)])
+    selected?.(peak.time - interval, peak.time)
+  }
 
   /** @param {number | null} time */
   function point(time) {
@@ -72,13 +115,15 @@ export function graph(title, unit, lines, pointed) {
     cursor.hidden = time === null || !p
     tip.hidden = cursor.hidden || !own
     if (!p) return
-    const x = (p.time - from) / span
+    const x = shareOf(p.time)
+    const near = own ? events.filter(e => Math.abs(e.time - Number(time)) <= span / 100) : []
     fill(legend, values(p))
     fill(placed(cursor, 'left', x), lines.map(([, field], i) => {
       const n = read(p, field)
       return n !== null && placed(el('i', { class: 'line' + i }), 'bottom', n / top)
     }))
-    fill(placed(tip, 'left', x), el('time', {}, timeOfDay(new Date(p.time))), values(p))
+    fill(placed(tip, 'left', x), el('time', {}, span >= day && date(p.time) + ' ', timeOfDay(new Date(p.time))),
+      values(p), near.slice(0, 3).map(e => el('p', {}, shown(e.text))))
     tip.classList.toggle('flipped', x > 0.5)
   }
 
@@ -87,13 +132,34 @@ export function graph(title, unit, lines, pointed) {
     own = time !== null
     pointed(time)
   }
-  plot.onpointermove = plot.onpointerdown = (/** @type {PointerEvent} */ event) => {
+  /** @param {PointerEvent} event */
+  const timeAt = event => {
     const box = plot.getBoundingClientRect()
-    move(from + span * (event.clientX - box.left) / box.width)
+    return Math.round(from + span * Math.max(0, Math.min(1, (event.clientX - box.left) / box.width)))
   }
+  /** @param {PointerEvent} event */
+  const dragged = event => [Number(pressed), timeAt(event)].sort((a, b) => a - b)
+  plot.onpointerdown = (/** @type {PointerEvent} */ event) => {
+    if (event.button !== 0) return
+    plot.setPointerCapture(event.pointerId)
+    move(pressed = timeAt(event))
+  }
+  plot.onpointermove = (/** @type {PointerEvent} */ event) => {
+    move(timeAt(event))
+    if (pressed !== null) highlight(dragged(event))
+  }
+  plot.onpointerup = (/** @type {PointerEvent} */ event) => {
+    if (pressed === null) return
+    const [since, until] = dragged(event)
+    pressed = null
+    if (until - since > span / 100) selected?.(since, until)
+    else selectPeak(since, span / 100)
+  }
+  plot.onpointercancel = () => pressed = null
   plot.onpointerleave = (/** @type {PointerEvent} */ event) => event.pointerType === 'touch' || move(null)
   plot.onblur = () => move(null)
   plot.onkeydown = (/** @type {KeyboardEvent} */ event) => {
+    if (event.key === 'Enter') selectPeak(at ?? from + span, 0)
     const step = { ArrowLeft: -1, ArrowRight: 1 }[event.key]
     if (!step || event.altKey || !points.length) return
     event.preventDefault()
@@ -103,27 +169,36 @@ export function graph(title, unit, lines, pointed) {
   return {
     element: el('figure', {}, el('figcaption', {}, el('h3', {}, title), el('span', { class: 'dim' }, unit.name)), plot, legend),
     point,
+    highlight,
     /**
      * @param {Point[]} all the oldest first
-     * @param {number} interval ms between two points
-     * @param {number} shown ms that the graph covers
+     * @param {number} between ms between two points
+     * @param {number} covered ms that the graph covers
+     * @param {{lines?: string[][], until?: number, events?: Event[]}} [more] by default it ends with the last point
      */
-    draw(all, interval, shown) {
-      span = shown
-      from = (all.at(-1)?.time ?? Date.now()) - span
+    draw(all, between, covered, more = {}) {
+      span = covered
+      interval = between
+      lines = more.lines ?? lines
+      events = more.events ?? []
+      from = (more.until ?? all.at(-1)?.time ?? Date.now()) - span
       points = all.filter(p => p.time >= from)
       const marks = ticks(Math.max(0, ...lines.flatMap(([, field]) => points.map(p => read(p, field) ?? 0))), unit.least)
       top = marks[marks.length - 1]
       fill(yAxis, marks.map(n => placed(el('div', {}, el('span', {}, n ? unit.tick(n, top) : '0')), 'bottom', n / top)))
       const step = timeSteps.find(ms => span / ms <= 5) ?? timeSteps[timeSteps.length - 1]
       const times = []
-      for (let time = Math.ceil(from / step) * step; time <= from + span; time += step) times.push(time)
-      fill(xAxis, times.map(time => placed(el('span', {}, clock(time)), 'left', (time - from) / span)))
+      const zone = new Date(from).getTimezoneOffset() * 60e3 // so that the ticks are round in local time
+      for (let time = Math.ceil((from - zone) / step) * step + zone; time <= from + span; time += step) times.push(time)
+      fill(xAxis, times.map(time => placed(el('span', {}, step < day ? clock(time) : date(time)),
+        'left', shareOf(time))))
+      fill(eventMarks, events.map(e => placed(el('i', { class: e.incident && 'incident' }), 'left', shareOf(e.time))))
+      highlight(selection)
       /** @param {string} field */
       const path = field => points.map((p, i) => {
         const [n, before] = [read(p, field), points[i - 1]]
         if (n === null) return ''
-        const place = (1000 * (p.time - from) / span).toFixed(1) + ' ' + (1000 - 1000 * n / top).toFixed(1)
+        const place = (1000 * shareOf(p.time)).toFixed(1) + ' ' + (1000 - 1000 * n / top).toFixed(1)
         // The line has a gap where the member did not run or measured nothing. "h0" draws a single point.
         return before && read(before, field) !== null && p.time - before.time <= 2.5 * interval ? 'L' + place : 'M' + place + 'h0'
       }).join('')

@@ -1,16 +1,34 @@
 // The first page: is the cluster well, and if not, what to do. It shows what “holdfast status” shows.
-import { el, row, table } from './dom.js'
+import { el, problem, row, table } from './dom.js'
 import * as api from './api.js'
+import { eventList, gapList, readEvents } from './events.js'
 import { observe, words } from './health.js'
-import { renew } from './repeat.js'
+import { renew, repeat } from './repeat.js'
 import { count, lasting, plural, shown, size } from './text.js'
 
 export function overview() {
   const page = el('div', { class: 'page overview' }, el('p', { class: 'dim' }, 'Asking the members …'))
+  const events = el('section', { 'aria-label': 'Recent events', hidden: !api.session.root })
+  const [, stopEvents] = repeat(async () => renew(events, await recentEvents().catch(problem)))
   const [, stop] = observe(({ summary, at, error }) => renew(page,
     error ? silent(error, at) : [verdict(summary.verdict), steps(summary.verdict)],
-    summary && [members(summary), facts(summary.facts), error ? null : others(summary)]))
-  return [page, stop]
+    summary && [members(summary), facts(summary.facts), error ? null : others(summary)], error ? null : events))
+  return [page, () => {
+    stop()
+    stopEvents()
+  }]
+}
+
+// recentEvents lists the last events. The last incidents are added, so that routine events do not displace them.
+async function recentEvents() {
+  const since = Date.now() - 24 * 3600e3
+  const [last, incidents] = await Promise.all([
+    readEvents({ since, limit: 8 }), readEvents({ since, limit: 8, incidents: true })])
+  const older = incidents.events.filter(i => !last.events.some(e => e.time === i.time && e.text === i.text))
+  const events = [...older, ...last.events]
+  return [el('h2', {}, 'Recent events'), eventList(events), gapList(last.gaps),
+    el('p', {}, events.length ? null : 'None in the last 24 hours. ',
+      el('a', { href: '#/load/span=86400000' }, 'Graphs and events of the last 24 hours'))]
 }
 
 /**
