@@ -39,7 +39,7 @@ func TestTabsIntegration(t *testing.T) {
 
 	live := func(ctx context.Context) error { return watchLive(ctx, v) }
 	load := func(ctx context.Context) error {
-		return v.poll(ctx, "/console/v3/browse/figures", "/console/v3/browse/busiest")
+		return v.poll(ctx, "/console/v3/browse/load", "/console/v3/browse/events", "/console/v3/browse/busiest")
 	}
 	cluster := func(ctx context.Context) error { return v.poll(ctx, "/console/cluster") }
 	kinds := []struct {

@@ -3,6 +3,7 @@ package record
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -93,6 +94,8 @@ func identity(e *holdfastpb.RecordedEvent) string {
 		return e.Subject
 	case event.LinkLost, event.LinkRestored:
 		return e.Kind + " " + min(e.Member, e.Peer) + " " + max(e.Member, e.Peer)
+	case event.Crashed:
+		return e.Text // its time depends on who else answers
 	}
-	return e.Kind + " " + cmp.Or(e.Subject, e.Text)
+	return e.Kind + " " + cmp.Or(e.Subject, fmt.Sprint(e.Time, e.Text))
 }

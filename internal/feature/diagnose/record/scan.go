@@ -110,7 +110,9 @@ func readOverlapping(in folder, path string, known span, since, until int64) ([]
 	if err != nil {
 		return nil, span{}, err
 	}
-	if known.size == info.Size() && (known.last < since || known.first > until) {
+	// A span of size 0 is unknown. An encrypted file that has lost its header also has that size.
+	unchanged := known.size > 0 && known.size == info.Size()
+	if unchanged && (known.last < since || known.first > until) {
 		return nil, known, nil
 	}
 	frames, err := readFile(in, path)
