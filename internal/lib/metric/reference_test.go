@@ -48,6 +48,9 @@ func addRows(rows map[string]string, source string) {
 		case "NewLatency":
 			rows[name+"_p99_seconds"] = "gauge | The 99th percentile of the " + help + " in the last five minutes."
 			rows[name+"_observations"] = "gauge | The number of " + help + " in the last five minutes."
+		case "NewCounter":
+			rows[name] = "gauge | The number of recent " + help + "."
+			rows[name+"_window_seconds"] = "gauge | The period in which these " + help + " were counted."
 		case "Counter":
 			rows[name] = "counter | " + help
 		default:
