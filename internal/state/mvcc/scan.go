@@ -30,6 +30,9 @@ type cursor interface {
 // storeCursor is the cursor over the store.
 type storeCursor struct{ *pebble.Iterator }
 
+// NextPrefix replaces Pebble's method, which may hide a failed read.
+func (c storeCursor) NextPrefix() bool { return store.NextPrefix(c.Iterator) }
+
 // ValueLen returns the length of the value without fetching it.
 func (c storeCursor) ValueLen() int {
 	v := c.LazyValue()

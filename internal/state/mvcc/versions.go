@@ -69,7 +69,7 @@ func walkVersions(ctx context.Context, r pebble.Reader, iv command.Interval, rev
 			}
 		}
 		if mod <= compacted {
-			ok = it.NextPrefix()
+			ok = at.NextPrefix()
 		} else {
 			ok = it.Next()
 		}

@@ -168,7 +168,7 @@ func (it *Iter) NextPrefix() bool {
 		switch k := it.store.Key(); {
 		case !it.fromStore && !bytes.Equal(prefix, k[:store.Split(k)]): // the store is past this prefix already
 		case store.Split(it.upper) == len(it.upper):
-			it.store.NextPrefix()
+			store.NextPrefix(it.store)
 		default: // Pebble refuses NextPrefix under an upper bound that has a suffix.
 			it.savedKey = append(append(it.savedKey[:0], prefix...), 0)
 			it.store.SeekGE(it.savedKey)

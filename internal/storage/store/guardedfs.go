@@ -44,7 +44,7 @@ func (g *guardedFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) 
 	if isBlob(name) {
 		return g.openBlob(name, opts)
 	}
-	return g.FS.Open(name, opts...)
+	return g.openCounting(name, opts)
 }
 
 // Lock implements vfs.FS. A store on a read-only volume needs no lock of its own, because Pebble cannot change it.

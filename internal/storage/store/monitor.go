@@ -103,6 +103,7 @@ func (a *monitor) listener() *pebble.EventListener {
 			a.fail(fmt.Errorf("the store failed in the background: %w", asCorruption(err)))
 		},
 		DataCorruption: func(info pebble.DataCorruptionInfo) {
+			failedReads.Add(1)
 			a.fail(&Corruption{File: info.Path, Offset: blockOffset(info.Details), Err: info.Details})
 		},
 		FlushEnd: func(pebble.FlushInfo) {
