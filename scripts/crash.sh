@@ -5,5 +5,6 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 export HOLDFAST_EVERY_BYTE=1 HOLDFAST_POWER_CUTS=2000 HOLDFAST_FAILURES=500 HOLDFAST_DAMAGE=50 HOLDFAST_ALL_ENCRYPTED=1
+export HOLDFAST_WRITE_BACKS=40
 exec go test -count "${CRASH_COUNT:-20}" -timeout "${CRASH_TIMEOUT:-2h}" \
 	-run 'Crash|PowerCut|Fail|Damage|Flip|Torn|Corrupt|Full|Missing|Witness|Adopted|Stall|Encrypted|SameState|AgreesWithModel' ./...

@@ -11,6 +11,7 @@ import (
 
 	"holdfast/internal/lib/crypt"
 	"holdfast/internal/lib/metric"
+	"holdfast/internal/lib/platform"
 	"holdfast/internal/lib/throttle"
 	"holdfast/internal/storage/datadir"
 )
@@ -62,7 +63,7 @@ func (m *Member) useScratch(dir *datadir.Dir) error {
 		return fmt.Errorf("check the directory for temporary files: %w", err)
 	}
 	m.scratchReserve = 0
-	if data.DeviceID() == parent.DeviceID() {
+	if platform.SameDevice(data, parent) {
 		disk, _ := m.fs.GetDiskUsage(dir.Path()) // if the size is unknown, the disk counts as large
 		m.scratchReserve = c.Reserve(disk.TotalBytes)
 		if dir.Encrypted() {

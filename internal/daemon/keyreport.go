@@ -9,6 +9,7 @@ import (
 
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/crypt"
+	"holdfast/internal/lib/platform"
 )
 
 // pluginReportTimeout is how long a report waits for a KMS plugin, before it takes the plugin's last answer. It leaves
@@ -42,7 +43,7 @@ func (m *Member) keyReport(ctx context.Context) *holdfastpb.MemberKeys {
 			continue
 		}
 		if file, err := vfs.Default.Stat(k.Source); err == nil && file.Mode().IsRegular() {
-			if dataErr == nil && m.fs == vfs.Default && file.DeviceID() == data.DeviceID() {
+			if dataErr == nil && m.disk != nil && platform.SameDevice(file, data) {
 				r.FileOnDataVolume = k.Source
 			}
 			if file.Mode()&0o004 != 0 {

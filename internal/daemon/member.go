@@ -44,6 +44,7 @@ import (
 	"holdfast/internal/lib/tlsconf"
 	"holdfast/internal/state/machine"
 	"holdfast/internal/storage/datadir"
+	"holdfast/internal/storage/pinfs"
 )
 
 // Config has the settings of a member, which docs/configuration.md describes. Start from DefaultConfig.
@@ -93,6 +94,7 @@ type Member struct {
 	env        Environment
 	socketMode os.FileMode
 	fs         vfs.FS
+	disk       *pinfs.FS // is fs on a real disk, and otherwise nil
 	logger     *zap.Logger
 	core       *wiring.Member // everything below the server
 	node       *node.Node     // the node of core
@@ -192,6 +194,10 @@ func start(ctx context.Context, c Config, o Options) (_ *Member, err error) {
 		registry:    prometheus.NewRegistry(),
 		done:        make(chan struct{}),
 		chosenPorts: chosenPorts{},
+	}
+	if m.fs == vfs.Default {
+		m.disk = pinfs.New()
+		m.fs = m.disk
 	}
 	m.env.Resolver = cmp.Or[discovery.Resolver](m.env.Resolver, net.DefaultResolver)
 	m.running, m.stopRunning = context.WithCancel(context.Background())
@@ -541,6 +547,9 @@ func (m *Member) shutdown(failure error) (closed bool) {
 		m.stopTransport()
 		if m.core != nil {
 			m.core.Close(failure == nil)
+		}
+		if m.disk != nil {
+			m.disk.Close()
 		}
 		m.keys.Close()
 	}()

@@ -12,8 +12,10 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"go.uber.org/zap"
 
 	"holdfast/internal/daemon"
+	"holdfast/internal/storage/keepfs"
 	"holdfast/internal/testkit/membertest"
 	"holdfast/internal/testkit/servertest"
 )
@@ -161,7 +163,7 @@ func cutPower(t *testing.T, config daemon.Config, limit int64) {
 
 // runUnderLoad runs a member under load for a number of syncs, and closes it.
 func runUnderLoad(ctx context.Context, t *testing.T, config daemon.Config, c *cuts, l *servertest.Ledger, syncs int64) {
-	m := start(t, config, inMemory(errorfs.Wrap(c.disk, c)))
+	m := start(t, config, inMemory(keepfs.New(errorfs.Wrap(c.disk, c), zap.NewNop(), 100))) // as on a real disk
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	end := c.syncs.Load() + syncs

@@ -79,6 +79,7 @@ func (s *snapshotter) make(ctx context.Context) (*etcdfile.Snapshot, error) {
 	}
 	return etcdfile.Export(ctx, etcdfile.ExportConfig{
 		View:   view,
+		FS:     s.m.fs,
 		Dir:    filepath.Join(s.dir, fmt.Sprintf("snapshot-%d", s.made)),
 		Alarms: alarms,
 		Room:   s.checkSpace,

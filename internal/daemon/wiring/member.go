@@ -138,7 +138,7 @@ type Member struct {
 	config  *config.Config
 	o       Options
 	dir     *datadir.Dir
-	files   *keepfs.FS // is o.FS on a real disk, and otherwise keeps nothing
+	files   *keepfs.FS // keeps nothing unless it is o.FS; see keepFiles
 	db      *store.DB
 	debt    compactionDebt
 	log     *wal.Log
@@ -202,9 +202,7 @@ func Open(c *config.Config, o Options) (*Member, error) {
 	o.LatestVersion = cmp.Or(o.LatestVersion, machine.Latest())
 	m := &Member{config: c, o: o, debt: compactionDebt{writers: throttle.New()}, nodeDone: make(chan struct{}), published: make(chan struct{})}
 	m.budgets = mvcc.NewBudgets(c.AnswerBudgetBytes)
-	if m.files = keepfs.New(o.Logger, filelimit.Reserved()/4); o.FS == vfs.Default {
-		m.o.FS = m.files
-	}
+	m.keepFiles()
 	if err := m.open(); err != nil {
 		m.Close(false)
 		return nil, err
@@ -328,8 +326,9 @@ func (m *Member) openData() (err error) {
 	if err := dir.RemoveStaleStores(); err != nil { // left by snapshots: incomplete or replaced stores
 		return err
 	}
-	m.keep(dir.Path())
-	m.keep(dir.LogDir())
+	if err := errors.Join(m.keep(dir.Path()), m.keep(dir.LogDir())); err != nil {
+		return withAdvice(err)
+	}
 	m.storeDamaged = m.marks.Quarantine.Damaged
 	id := dir.Identity()
 	if m.db, err = m.openStore(dir.StoreDir()); err != nil {
@@ -387,7 +386,9 @@ func (m *Member) openDir() error {
 // openStore opens the Pebble store at path, with encryption and with throttled
 // background work. A damaged store is not compacted.
 func (m *Member) openStore(path string) (*store.DB, error) {
-	m.keep(path)
+	if err := m.keep(path); err != nil {
+		return nil, err
+	}
 	// The throttle lies below the encryption, because it opens tables for writing to free their space.
 	return store.Open(m.dir.Encrypting(m.debt.throttle(m.o.FS)), path, m.dir.Identity(), store.Options{
 		BlockCacheBytes:   m.config.BlockCacheBytes,

@@ -5,17 +5,36 @@ import (
 
 	"go.uber.org/zap"
 
+	"holdfast/internal/lib/directory"
+	"holdfast/internal/lib/filelimit"
 	"holdfast/internal/storage/datadir"
+	"holdfast/internal/storage/keepfs"
 )
 
 // presentInterval is how often a running member checks that its files still exist.
 const presentInterval = time.Second
 
-// keep protects the files of dir from other programs, if they are on a real disk.
-func (m *Member) keep(dir string) {
+// keepFiles sets m.files, and puts it on top of a real disk. A test with a simulated disk may bring its own.
+func (m *Member) keepFiles() {
+	if own, ok := m.o.FS.(*keepfs.FS); ok {
+		m.files = own
+		return
+	}
+	m.files = keepfs.New(m.o.FS, m.o.Logger, filelimit.Reserved()/4)
+	if _, onDisk := m.o.FS.(directory.Pinner); onDisk {
+		m.o.FS = m.files
+	}
+}
+
+// keep protects dir from other programs: the member stays in it if it is moved, and writes deleted files back.
+func (m *Member) keep(dir string) error {
+	if err := directory.Pin(m.o.FS, dir); err != nil {
+		return err
+	}
 	if m.o.FS == m.files {
 		m.files.Keep(dir)
 	}
+	return nil
 }
 
 // warnOfNeighbours names the directories with data near an empty one. A changed --name changes the default of --data-dir.

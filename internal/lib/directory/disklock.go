@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
 // owned has the directories that this process has locked.
@@ -25,19 +27,19 @@ type diskLock struct {
 
 // lockOnDisk locks the file name in dir against other processes, and the directory against this one. It checks the
 // latter before it opens the file: closing a second descriptor of it would release a POSIX record lock.
-func lockOnDisk(dir, name string, flag int) (io.Closer, error) {
+func lockOnDisk(fs vfs.FS, dir, name string, flag int) (io.Closer, error) {
 	owned.Lock()
 	defer owned.Unlock()
 	l := &diskLock{}
 	var err error
-	if l.dir, err = os.Open(dir); err != nil {
+	if l.dir, err = OpenFile(fs, dir, os.O_RDONLY, 0); err != nil {
 		return nil, err
 	}
 	if l.identity, err = l.dir.Stat(); err == nil && slices.ContainsFunc(owned.dirs, l.locks) {
 		err = ErrHeldHere
 	}
 	if err == nil {
-		l.file, err = os.OpenFile(filepath.Join(dir, name), flag, 0o666)
+		l.file, err = OpenFile(fs, filepath.Join(dir, name), flag, 0o666)
 	}
 	if err != nil {
 		return nil, errors.Join(err, l.dir.Close())
@@ -64,5 +66,6 @@ func (l *diskLock) Close() error {
 	}
 	l.closed = true
 	owned.dirs = slices.DeleteFunc(owned.dirs, l.locks)
+	releaseLock(l.file)
 	return errors.Join(l.file.Close(), l.dir.Close())
 }

@@ -37,6 +37,7 @@ func UpdateFile(path string, edit func(path string) ([]byte, error)) error {
 	if err := awaitTurn(turn); err != nil {
 		return fmt.Errorf("lock %s: %w", turn.Name(), err)
 	}
+	defer platform.ReleaseFlock(turn)
 	info, err := os.Stat(path)
 	if err != nil {
 		return err

@@ -25,7 +25,7 @@ var (
 // would be lost as soon as any code in the process closed that file. The two kinds exclude each other.
 func Take(fs vfs.FS, dir, name string) (io.Closer, error) {
 	if OnDisk(fs) {
-		return lockOnDisk(dir, name, os.O_RDWR|os.O_CREATE)
+		return lockOnDisk(fs, dir, name, os.O_RDWR|os.O_CREATE)
 	}
 	lock, err := fs.Lock(fs.PathJoin(dir, name))
 	if isHeld(err) {
@@ -41,7 +41,7 @@ func TakeForReading(fs vfs.FS, dir, name string) (io.Closer, error) {
 	if !errors.Is(err, syscall.EROFS) {
 		return lock, err
 	}
-	if lock, err = lockOnDisk(dir, name, os.O_RDONLY); errors.Is(err, os.ErrNotExist) {
+	if lock, err = lockOnDisk(fs, dir, name, os.O_RDONLY); errors.Is(err, os.ErrNotExist) {
 		return io.NopCloser(nil), nil // an owner would have created the file
 	}
 	return lock, err

@@ -10,6 +10,11 @@ import (
 // setLock locks the file, without waiting. The lock is always exclusive, which needs no write access here.
 func setLock(file *os.File, _ bool) error { return lockFile(file, windows.LOCKFILE_FAIL_IMMEDIATELY) }
 
+// releaseLock undoes setLock at once. After an error, Windows does so some time after the file is closed.
+func releaseLock(file *os.File) {
+	_ = windows.UnlockFileEx(windows.Handle(file.Fd()), 0, 1, 0, &windows.Overlapped{})
+}
+
 // openTurn opens what the calls of UpdateFile in dir lock. Windows cannot lock the directory itself.
 func openTurn(dir string) (*os.File, error) {
 	return os.OpenFile(filepath.Join(dir, ".holdfast.lock"), os.O_RDWR|os.O_CREATE, 0o600)

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"syscall"
 
 	"github.com/cockroachdb/errors/oserror"
@@ -31,7 +30,7 @@ func CreatePrivate(fs vfs.FS, path string) (vfs.File, error) {
 	if err != nil || !OnDisk(fs) {
 		return f, err
 	}
-	if err := os.Chmod(path, 0o600); err != nil {
+	if err := chmod(fs, path, 0o600); err != nil {
 		return nil, errors.Join(err, f.Close())
 	}
 	return f, nil
@@ -44,7 +43,7 @@ func OnDisk(fs vfs.FS) bool { return vfs.Root(fs) == vfs.Default }
 // systems have no permissions, and the permissions of the directory protect the file too.
 func Restrict(fs vfs.FS, path string) {
 	if OnDisk(fs) {
-		_ = os.Chmod(path, 0o600)
+		_ = chmod(fs, path, 0o600)
 	}
 }
 

@@ -7,6 +7,7 @@ package platform
 import (
 	"cmp"
 	"io/fs"
+	"os"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -46,11 +47,23 @@ func LacksInodes(path string, want uint64) bool {
 	return unix.Statfs(path, &s) == nil && s.Files > 0 && uint64(s.Ffree) < want
 }
 
-// Redirect atomically makes the descriptor fd refer to the open file of to.
-func Redirect(fd, to uintptr) error {
-	defer unix.CloseOnExec(int(fd))
-	return unix.Dup2(int(to), int(fd))
+// SameDevice reports whether two files are on one device. It is true for files in memory, which cannot be told apart.
+func SameDevice(a, b fs.FileInfo) bool { return statOf(a).Dev == statOf(b).Dev }
+
+// SameFile is like os.SameFile, but also takes the results of a vfs.FS. It is true for files in memory.
+func SameFile(a, b fs.FileInfo) bool { return SameDevice(a, b) && statOf(a).Ino == statOf(b).Ino }
+
+// statOf returns what the system knows about a file, which is all zeros for one in memory.
+func statOf(info fs.FileInfo) *syscall.Stat_t {
+	if s, ok := info.Sys().(*syscall.Stat_t); ok {
+		return s
+	}
+	return &syscall.Stat_t{}
 }
+
+// ReleaseFlock releases the lock that flock has taken on a file. Closing the file is not enough: a child process shares
+// the lock between its fork and its exec. An error is ignored, because the lock then ends with the last descriptor.
+func ReleaseFlock(file *os.File) { _ = unix.Flock(int(file.Fd()), unix.LOCK_UN) }
 
 // ReusePort sets SO_REUSEPORT on a socket before it is bound.
 func ReusePort(_, _ string, c syscall.RawConn) error {

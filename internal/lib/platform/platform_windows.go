@@ -2,6 +2,7 @@ package platform
 
 import (
 	"io/fs"
+	"os"
 	"syscall"
 )
 
@@ -23,8 +24,14 @@ func UnlinkedSize(Descriptor) int64 { return 0 }
 // LacksInodes reports that the number of files is not limited.
 func LacksInodes(string, uint64) bool { return false }
 
-// Redirect returns an error.
-func Redirect(_, _ uintptr) error { return syscall.EWINDOWS }
+// SameDevice is true, because a member has its files in memory here, where they cannot be told apart.
+func SameDevice(_, _ fs.FileInfo) bool { return true }
+
+// SameFile is true, like SameDevice.
+func SameFile(_, _ fs.FileInfo) bool { return true }
+
+// ReleaseFlock does nothing, because child processes do not share locks.
+func ReleaseFlock(*os.File) {}
 
 // ReusePort returns an error.
 func ReusePort(_, _ string, _ syscall.RawConn) error { return syscall.EWINDOWS }

@@ -57,7 +57,7 @@
 //	    is refused and never created again.
 //	D3  STORE names a store directory that was complete and synced before STORE was written.
 //	D4  Only the holder of LOCK uses the directory. Before LOCK is held, nothing in the directory
-//	    is changed.
+//	    is changed. On a directory.Pinner, that also holds for another directory that takes its path.
 //	D5  Files that are not in the layout are never changed. In etcd's data directory no file is
 //	    created, except by ReplaceEtcd.
 //	D6  After Init, and after Open for writing, a file is in the way of etcd, which would
@@ -90,6 +90,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"holdfast/internal/lib/crypt"
+	"holdfast/internal/lib/directory"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/invariant"
 )
@@ -241,6 +242,8 @@ func (d *Dir) unlock() (err error) {
 	}
 	if d.logLock != nil {
 		err = errors.Join(err, d.logLock.Close())
+		// A member that joins anew opens the same data directory again, but gets another folder for its log.
+		directory.Unpin(d.fs, d.logFolder)
 	}
 	return errors.Join(err, d.lock.Close())
 }

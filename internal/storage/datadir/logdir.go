@@ -78,6 +78,9 @@ func (d *Dir) makeLogFolder(incarnation uint64) error {
 // useLogFolder locks the folder of a Raft log outside the data directory, and records this directory as its owner. It
 // refuses a log that another data directory owns, because a copy of a directory names the same folder.
 func (d *Dir) useLogFolder(folder string) (err error) {
+	if err := directory.Pin(d.fs, folder); err != nil {
+		return fmt.Errorf("check the log's folder in --wal-dir: %w", err)
+	}
 	if d.logLock, err = d.lockIn(folder); err != nil {
 		return err
 	}

@@ -33,8 +33,15 @@ func Open(fs vfs.FS, path string, options Options) (*Dir, error) {
 	if err := d.makeDirectory(); err != nil {
 		return nil, err
 	}
+	// Both directories are pinned before the lock is taken, so the lock is in the one that all later names refer to.
+	if err := directory.Pin(fs, d.root); err != nil {
+		return nil, fmt.Errorf("check the data directory %s: %w", d.root, err)
+	}
 	if err := d.chooseLayout(); err != nil {
 		return nil, err
+	}
+	if err := directory.Pin(fs, d.path); err != nil {
+		return nil, fmt.Errorf("check the data directory %s: %w", d.path, err)
 	}
 	if err := d.checkModes(); err != nil {
 		return nil, err

@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.uber.org/zap"
 
 	"holdfast/internal/lib/directory"
@@ -26,12 +27,13 @@ const maxTries = 10
 
 // lost reports whether the file is missing, or shorter than it was. One that this process writes is also lost if a
 // copy has taken its name, because the copy gets no further writes.
-func (k *kept) lost(name string) bool {
-	info, err := os.Stat(name)
+func (fs *FS) lost(name string) bool {
+	k := fs.files[name]
+	info, err := fs.FS.Stat(name)
 	if err != nil {
-		return os.IsNotExist(err)
+		return errors.Is(err, os.ErrNotExist)
 	}
-	if k.written != nil && !os.SameFile(k.written, info) {
+	if k.written != nil && !platform.SameFile(k.written, info) {
 		return true
 	}
 	k.size = max(k.size, info.Size())
@@ -41,7 +43,7 @@ func (k *kept) lost(name string) bool {
 // ensure runs Check at once if a file that is about to be used is lost. The next Check repeats its error.
 func (fs *FS) ensure(name string) {
 	fs.mu.Lock()
-	lost := fs.files[name] != nil && fs.files[name].lost(name)
+	lost := fs.files[name] != nil && fs.lost(name)
 	fs.mu.Unlock()
 	if lost {
 		_ = fs.Check()
@@ -52,8 +54,15 @@ func (fs *FS) ensure(name string) {
 func (fs *FS) Check() error {
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
+	if err := directory.CheckPins(fs.FS); err != nil {
+		fs.writing.Lock()
+		defer fs.writing.Unlock()
+		fs.err = cmp.Or(fs.err, fmt.Errorf("%w; the member stops, and leaves alone what is at that path now; "+
+			"start it again when the right directory is there", err))
+		return fs.err
+	}
 	for _, name := range slices.Backward(slices.Sorted(maps.Keys(fs.files))) { // the newest segment first (K3)
-		if !fs.files[name].lost(name) {
+		if !fs.lost(name) {
 			continue
 		}
 		fs.writing.Lock()
@@ -83,36 +92,48 @@ func (fs *FS) writeBackPatiently(name string) error {
 
 // writeBack copies the content of a lost file to its name, and points its writers to the copy.
 func (fs *FS) writeBack(name string, k *kept) error {
-	for dir, before := range fs.dirs {
-		if now, _ := os.Stat(dir); !os.SameFile(before, now) {
-			return fmt.Errorf("%s was deleted, moved or unmounted while the member ran", dir)
-		}
+	if err := directory.CheckPins(fs.FS); err != nil { // again, because "rm -r" may have got that far by now (K4)
+		return err
+	}
+	if k.file == nil {
+		return errors.New("the limit of open files was too low to hold it open")
 	}
 	info, err := k.file.Stat()
-	if err != nil || info.Size() < k.size {
-		return errors.New("it was truncated, or the limit of open files was too low to hold it open")
-	}
-	if err := os.WriteFile(name, nil, 0o600); err != nil { // a start refuses an empty segment (K3)
-		return err
-	}
-	tmp := filepath.Join(filepath.Dir(name), tmpName)
-	defer os.Remove(tmp) // on a full disk, the store needs its space
-	if err := directory.Replace(fs.FS, name, tmp, io.NewSectionReader(k.file, 0, info.Size())); err != nil {
-		return err
-	}
-	copied, err := os.OpenFile(name, os.O_RDWR, 0)
 	if err != nil {
 		return err
 	}
-	_, err = copied.Seek(0, io.SeekEnd)
-	for w, its := range fs.writers {
-		if its == name {
-			err = cmp.Or(err, platform.Redirect(w.Fd(), copied.Fd()))
-		}
+	if info.Size() < k.size {
+		return errors.New("it was truncated")
+	}
+	// An empty file has the name until the copy is complete, because a start refuses an empty segment (K3).
+	empty, err := fs.FS.Create(name, vfs.WriteCategoryUnspecified)
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(empty.Close(), directory.SyncDir(fs.FS, filepath.Dir(name))); err != nil {
+		return err
+	}
+	tmp := filepath.Join(filepath.Dir(name), tmpName)
+	defer fs.FS.Remove(tmp) // on a full disk, the store needs its space
+	if err := directory.Replace(fs.FS, name, tmp, io.NewSectionReader(k.file, 0, info.Size())); err != nil {
+		return err
+	}
+	// The copy is durable (K6). It is also complete, because the caller keeps writes out.
+	copied, err := fs.FS.Open(name)
+	if err != nil {
+		return err
 	}
 	_ = k.file.Close()
 	k.file = copied
 	k.written, _ = copied.Stat()
+	for w, its := range fs.writers {
+		if its != name {
+			continue
+		}
+		if err := w.moveTo(name, info.Size()); err != nil {
+			return err
+		}
+	}
 	fs.log.Error("another program has deleted a file of this member, which has written it back; exclude the directory from clean-up jobs", zap.String("path", name))
-	return err
+	return nil
 }

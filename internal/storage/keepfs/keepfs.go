@@ -6,8 +6,9 @@
 //	K1  When Check returns nil, every kept file has its name and all that was written to it, and open files write there.
 //	K2  A file that is removed or renamed through the FS never comes back.
 //	K3  An interrupted or failed Check never leaves a log that opens but lacks its newest segments.
-//	K4  Nothing is written into a directory that was moved, unmounted or replaced.
+//	K4  Check fails, and writes nothing back, once a pinned directory (package pinfs) was moved, deleted or replaced.
 //	K5  After Check has failed, the log takes no more writes. The store does, so that it can be flushed.
+//	K6  When Check returns nil, the files that it has written back survive a power cut.
 //
 // Use: call Keep for a directory before its files are opened, change them only through the FS, and call Check often.
 package keepfs
@@ -28,39 +29,39 @@ import (
 // needed matches the names of the files that a member needs, now or at its next start.
 var needed = regexp.MustCompile(`^([0-9a-f]{16}\.(log|spare)|\d+\.(sst|blob)|MANIFEST-\d+|marker\..*\d|FORMAT|STORE|KEYS|WALDIR|QUARANTINE)$`)
 
-// FS is the file system of the operating system, with directories whose files are kept.
+// FS is a file system with directories whose files are kept.
 type FS struct {
 	vfs.FS
 	log     *zap.Logger
 	maxOpen int
 
 	mu      sync.Mutex
-	dirs    map[string]os.FileInfo
+	dirs    map[string]bool
 	files   map[string]*kept
 	writers map[*writer]string // with the names of their files
-	writing sync.RWMutex       // shared by writes, and exclusive while files are written back; taken after mu
+	writing sync.RWMutex       // shared by writes and syncs, and exclusive while files are written back; taken after mu
 	err     error              // the first failure of Check; set under both locks
 }
 
 // kept is a file that must not disappear.
 type kept struct {
-	file    *os.File    // nil if it could not be held open
+	file    vfs.File    // nil if it could not be held open
 	written os.FileInfo // of file, if this process has had it open for writing; else nil
 	size    int64       // when it was last seen; no kept file ever shrinks
 }
 
 // New returns a file system that holds about maxOpen files open. It only notices the loss of further tables.
-func New(log *zap.Logger, maxOpen int) *FS {
-	return &FS{FS: vfs.Default, log: log, maxOpen: maxOpen,
-		dirs: map[string]os.FileInfo{}, files: map[string]*kept{}, writers: map[*writer]string{}}
+func New(disk vfs.FS, log *zap.Logger, maxOpen int) *FS {
+	return &FS{FS: disk, log: log, maxOpen: maxOpen,
+		dirs: map[string]bool{}, files: map[string]*kept{}, writers: map[*writer]string{}}
 }
 
 // Keep keeps the present and future files of dir, which nobody may change meanwhile.
 // A directory that cannot be read is left to its owner to report.
 func (fs *FS) Keep(dir string) {
 	fs.mu.Lock()
-	_ = os.Remove(filepath.Join(dir, tmpName)) // left by a crash
-	fs.dirs[filepath.Clean(dir)], _ = os.Stat(dir)
+	_ = fs.FS.Remove(filepath.Join(dir, tmpName)) // left by a crash
+	fs.dirs[filepath.Clean(dir)] = true
 	fs.mu.Unlock()
 	names, _ := fs.List(dir)
 	for _, name := range names {
@@ -72,18 +73,19 @@ func (fs *FS) Keep(dir string) {
 func (fs *FS) keep(name string, err error) error {
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
-	if err != nil || fs.dirs[filepath.Dir(name)] == nil || !needed.MatchString(filepath.Base(name)) || fs.files[name] != nil {
+	wanted := fs.dirs[filepath.Dir(name)] && needed.MatchString(filepath.Base(name))
+	if err != nil || !wanted || fs.files[name] != nil {
 		return err
 	}
 	k := &kept{}
 	if kind := filepath.Ext(name); len(fs.files) < fs.maxOpen || kind != ".sst" && kind != ".blob" {
-		k.file, _ = os.Open(name)
+		k.file, _ = fs.FS.Open(name)
 	}
-	if slices.Contains(slices.Collect(maps.Values(fs.writers)), name) {
+	if k.file != nil && slices.Contains(slices.Collect(maps.Values(fs.writers)), name) {
 		k.written, _ = k.file.Stat()
 	}
 	fs.files[name] = k
-	k.lost(name) // records the size
+	fs.lost(name) // records the size
 	return nil
 }
 
@@ -93,10 +95,12 @@ func (fs *FS) Forget(path string) {
 	defer fs.mu.Unlock()
 	below := path + string(filepath.Separator)
 	within := func(name string) bool { return path == "" || name == path || strings.HasPrefix(name, below) }
-	maps.DeleteFunc(fs.dirs, func(dir string, _ os.FileInfo) bool { return within(dir) })
+	maps.DeleteFunc(fs.dirs, func(dir string, _ bool) bool { return within(dir) })
 	for name, k := range fs.files {
 		if within(name) {
-			_ = k.file.Close()
+			if k.file != nil {
+				_ = k.file.Close()
+			}
 			delete(fs.files, name)
 		}
 	}
@@ -120,6 +124,7 @@ func (fs *FS) Stat(name string) (vfs.FileInfo, error) {
 // Create implements vfs.FS.
 func (fs *FS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	fs.Forget(name)
+	fs.renameWriters(name, "")
 	f, err := fs.FS.Create(name, category)
 	return fs.newWriter(name, f), fs.keep(name, err)
 }
@@ -143,13 +148,8 @@ func (fs *FS) Rename(from, to string) error {
 	fs.ensure(from)
 	fs.Forget(from)
 	fs.Forget(to)
-	fs.mu.Lock()
-	for w, name := range fs.writers {
-		if name == from {
-			fs.writers[w] = to
-		}
-	}
-	fs.mu.Unlock()
+	fs.renameWriters(to, "")
+	fs.renameWriters(from, to)
 	return fs.keep(to, fs.FS.Rename(from, to))
 }
 
@@ -157,6 +157,7 @@ func (fs *FS) Rename(from, to string) error {
 func (fs *FS) Remove(name string) error {
 	fs.ensure(name)
 	fs.Forget(name)
+	fs.renameWriters(name, "")
 	return fs.FS.Remove(name)
 }
 
@@ -164,47 +165,4 @@ func (fs *FS) Remove(name string) error {
 func (fs *FS) RemoveAll(name string) error {
 	fs.Forget(name)
 	return fs.FS.RemoveAll(name)
-}
-
-// writer is a file whose descriptor Check may point to a copy.
-type writer struct {
-	vfs.File
-	fs *FS
-}
-
-// newWriter returns f as a writer if it is in a kept directory.
-func (fs *FS) newWriter(name string, f vfs.File) vfs.File {
-	fs.mu.Lock()
-	defer fs.mu.Unlock()
-	if f == nil || fs.dirs[filepath.Dir(name)] == nil {
-		return f
-	}
-	w := &writer{f, fs}
-	fs.writers[w] = name
-	return w
-}
-
-// Write implements vfs.File.
-func (w *writer) Write(p []byte) (int, error) {
-	w.fs.writing.RLock()
-	defer w.fs.writing.RUnlock()
-	return w.File.Write(p)
-}
-
-// WriteAt implements vfs.File. Only the log uses it (K5).
-func (w *writer) WriteAt(p []byte, offset int64) (int, error) {
-	w.fs.writing.RLock()
-	defer w.fs.writing.RUnlock()
-	if w.fs.err != nil {
-		return 0, w.fs.err
-	}
-	return w.File.WriteAt(p, offset)
-}
-
-// Close implements vfs.File.
-func (w *writer) Close() error {
-	w.fs.mu.Lock()
-	delete(w.fs.writers, w)
-	w.fs.mu.Unlock()
-	return w.File.Close()
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.uber.org/zap"
 
+	"holdfast/internal/storage/pinfs"
 	"holdfast/internal/testkit/servertest"
 	"holdfast/internal/testkit/virtualtime"
 )
@@ -24,7 +25,10 @@ func must(t *testing.T, err error) {
 }
 
 func start(t *testing.T, maxOpen int) (*FS, string) {
-	fs, dir := New(zap.NewNop(), maxOpen), t.TempDir()
+	disk := pinfs.New()
+	t.Cleanup(disk.Close)
+	fs, dir := New(disk, zap.NewNop(), maxOpen), t.TempDir()
+	must(t, disk.Pin(dir))
 	fs.Keep(dir)
 	t.Cleanup(func() { fs.Forget("") })
 	return fs, dir

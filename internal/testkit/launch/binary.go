@@ -9,6 +9,8 @@ import (
 	"slices"
 	"sync"
 	"syscall"
+
+	"holdfast/internal/lib/platform"
 )
 
 // Binary returns the path of the holdfast binary. This is the value of HOLDFAST_BINARY. If that is
@@ -43,6 +45,7 @@ func Build(name string, flags ...string) (string, error) {
 	if err := syscall.Flock(int(lock.Fd()), syscall.LOCK_EX); err != nil {
 		return "", fmt.Errorf("lock %s: %w", lock.Name(), err)
 	}
+	defer platform.ReleaseFlock(lock)
 	// scripts/test.sh builds the binary with the same flags before the first test.
 	build := exec.Command("go", slices.Concat([]string{"build", "-buildvcs=false", "-ldflags=-s -w", "-o", path}, flags, []string{"./cmd/holdfast"})...)
 	build.Dir = root

@@ -31,7 +31,7 @@ var ErrNoScratch = errors.New("it is compressed or a pipe, so it must be copied 
 // so compressed files and pipes are copied to a temporary file in the directory o.Scratch, or in the system's if that
 // is empty or not writable. The path is valid until remove is called. A file that is already open stays readable.
 func decompressToFile(name string, o OpenOptions) (path string, remove func(), err error) {
-	file, err := os.Open(name)
+	file, err := directory.OpenFile(o.FS, name, os.O_RDONLY, 0)
 	if err != nil {
 		return "", nil, err
 	}

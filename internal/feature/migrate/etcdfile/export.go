@@ -12,11 +12,13 @@ import (
 	"path/filepath"
 
 	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/vfs"
 	bolt "go.etcd.io/bbolt"
 	"go.etcd.io/etcd/api/v3/authpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
+	"holdfast/internal/lib/directory"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/auth"
 	"holdfast/internal/state/lease"
@@ -31,6 +33,8 @@ type ExportConfig struct {
 	View *mvcc.View
 	// Dir is the directory for temporary files. Export creates it, and nothing else may use it.
 	Dir string
+	// FS has Dir, and must be on the disk. nil means vfs.Default.
+	FS vfs.FS
 	// Alarms are the raised alarms.
 	Alarms []*pb.AlarmMember
 	// Room is asked before about this many bytes are written. Its error ends the export. It may be nil.
@@ -51,9 +55,10 @@ const exportBatchBytes = 512 << 10
 // Export makes a snapshot in etcd's format of the state that a view shows. It reads the view once in order and closes
 // it. After that it does not use the store. When ctx ends, Export stops and deletes its files.
 func Export(ctx context.Context, c ExportConfig) (_ *Snapshot, err error) {
+	c.FS = cmp.Or(c.FS, vfs.Default)
 	defer func() {
 		if err != nil {
-			_ = os.RemoveAll(c.Dir)
+			_ = c.FS.RemoveAll(c.Dir)
 			err = fmt.Errorf("make a snapshot: %w", err)
 		}
 	}()
@@ -69,10 +74,10 @@ func Export(ctx context.Context, c ExportConfig) (_ *Snapshot, err error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := os.RemoveAll(parts); err != nil { // the snapshot may be needed for a long time
+	if err := c.FS.RemoveAll(parts); err != nil { // the snapshot may be needed for a long time
 		return nil, err
 	}
-	return openSnapshot(c.Dir, path, size)
+	return openSnapshot(c.FS, c.Dir, path, size)
 }
 
 // exporter is the state of one Export.
@@ -100,10 +105,11 @@ const (
 // collect reads all that the snapshot needs from the view, so that the view can be closed early. The store orders rows
 // (versions of keys) by key and etcd by revision, so they go to a sorter, with files in dir. So does the history.
 func (e *exporter) collect(dir string) error {
-	if err := errors.Join(os.RemoveAll(e.Dir), os.MkdirAll(dir, 0o700)); err != nil {
+	if err := errors.Join(e.FS.RemoveAll(e.Dir), e.FS.MkdirAll(dir, 0o700)); err != nil {
 		return err
 	}
-	e.rows, e.changes = newSorter(filepath.Join(dir, "rows"), e.Room), newSorter(filepath.Join(dir, "changes"), e.Room)
+	e.rows = newSorter(e.FS, filepath.Join(dir, "rows"), e.Room)
+	e.changes = newSorter(e.FS, filepath.Join(dir, "changes"), e.Room)
 	e.compacted = e.View.Compacted()
 	applied, err := e.View.Applied()
 	if err != nil {
@@ -168,8 +174,11 @@ func rowKey(rev ident.Revision, sub uint32, key []byte) []byte {
 
 // write writes the bbolt file and returns the length of its used part.
 func (e *exporter) write(path string) (size int64, err error) {
+	open := func(name string, flag int, mode os.FileMode) (*os.File, error) {
+		return directory.OpenFile(e.FS, name, flag, mode)
+	}
 	db, err := bolt.Open(path, 0o600, &bolt.Options{NoSync: true, NoGrowSync: true, NoFreelistSync: true, FreelistType: bolt.FreelistMapType,
-		InitialMmapSize: 1 << 30}) // bbolt copies the whole transaction whenever it maps more
+		OpenFile: open, InitialMmapSize: 1 << 30}) // bbolt copies the whole transaction whenever it maps more
 	if err != nil {
 		return 0, fmt.Errorf("make %s: %w", path, err)
 	}

@@ -3,6 +3,7 @@ package etcdfile
 import (
 	"errors"
 	"path/filepath"
+	"syscall"
 	"testing"
 	"time"
 
@@ -41,4 +42,21 @@ func TestOpenInUse(t *testing.T) {
 	if !errors.Is(err, ErrInUse) {
 		t.Error(err)
 	}
+}
+
+// A closed file is no longer locked, even if a child process shares its descriptor, as it does after a fork.
+func TestCloseBesideAFork(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "db")
+	db, err := bolt.Open(path, 0o600, nil)
+	must(t, err)
+	must(t, errors.Join(db.Update(createBuckets), db.Close()))
+	f, err := Open(path, OpenOptions{SkipChecksum: true})
+	must(t, err)
+	shared, err := syscall.Dup(int(f.locked.Fd()))
+	must(t, err)
+	defer syscall.Close(shared)
+	must(t, f.Close())
+	db, err = openBolt(path, &bolt.Options{})
+	must(t, err)
+	must(t, db.Close())
 }

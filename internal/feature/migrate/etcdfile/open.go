@@ -14,10 +14,13 @@ import (
 	"strings"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
 	bolt "go.etcd.io/bbolt"
 	bolterrors "go.etcd.io/bbolt/errors"
 
+	"holdfast/internal/lib/directory"
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/lib/platform"
 	"holdfast/internal/storage/datadir"
 )
 
@@ -46,12 +49,15 @@ type OpenOptions struct {
 	Scratch string
 	// OnlyScratch rules out the system's directory. If Scratch is "", a file that must be unpacked is then refused.
 	OnlyScratch bool
+	// FS resolves the name of the file, as in directory.OpenFile. It may be nil.
+	FS vfs.FS
 }
 
 // File is an etcd bbolt file that is open for reading.
 type File struct {
-	path string
-	db   *bolt.DB
+	path   string
+	db     *bolt.DB
+	locked *os.File // the file of db
 }
 
 // lockTimeout is how long Open waits for the file lock of another process.
@@ -65,7 +71,7 @@ func Open(name string, o OpenOptions) (*File, error) {
 	path, remove, err := decompressToFile(name, o)
 	if err == nil {
 		defer remove()
-		file, err = os.Open(path)
+		file, err = directory.OpenFile(o.FS, path, os.O_RDONLY, 0)
 	}
 	if err == nil {
 		defer func() { _ = file.Close() }()
@@ -78,8 +84,12 @@ func Open(name string, o OpenOptions) (*File, error) {
 		return nil, fmt.Errorf("read the snapshot %s: %w", name, err)
 	}
 	f := &File{path: name}
+	open := func(name string, flag int, mode os.FileMode) (_ *os.File, err error) {
+		f.locked, err = directory.OpenFile(o.FS, name, flag, mode)
+		return f.locked, err
+	}
 	err = f.recoverDamage(func() (err error) {
-		f.db, err = openBolt(path, &bolt.Options{ReadOnly: true})
+		f.db, err = openBolt(path, &bolt.Options{ReadOnly: true, OpenFile: open})
 		return err
 	})
 	if err != nil {
@@ -116,7 +126,10 @@ func checkBuckets(file io.ReaderAt, tx *bolt.Tx) error {
 }
 
 // Close closes the file.
-func (f *File) Close() error { return f.db.Close() }
+func (f *File) Close() error {
+	platform.ReleaseFlock(f.locked) // bbolt does so only for a file that it may write
+	return f.db.Close()
+}
 
 // view calls read in a transaction, under recoverDamage.
 func (f *File) view(read func(*bolt.Tx) error) error {

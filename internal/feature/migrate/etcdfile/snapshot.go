@@ -7,25 +7,28 @@ import (
 	"fmt"
 	"hash"
 	"io"
-	"os"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
 // Snapshot reads a snapshot that Export has made: first the file, then its SHA-256. It can be read once.
 type Snapshot struct {
+	fs      vfs.FS
 	dir     string
-	file    *os.File
+	file    vfs.File
 	size    int64
 	content io.LimitedReader // the part of the file that was not read yet
 	sum     hash.Hash
 	tail    bytes.Buffer // the unread part of the checksum, after the file was read
 }
 
-func openSnapshot(dir, path string, size int64) (*Snapshot, error) {
-	f, err := os.Open(path)
+func openSnapshot(fs vfs.FS, dir, path string, size int64) (*Snapshot, error) {
+	f, err := fs.Open(path)
 	if err != nil {
 		return nil, err
 	}
-	return &Snapshot{dir: dir, file: f, size: size, content: io.LimitedReader{R: f, N: size}, sum: sha256.New()}, nil
+	content := io.LimitedReader{R: f, N: size}
+	return &Snapshot{fs: fs, dir: dir, file: f, size: size, content: content, sum: sha256.New()}, nil
 }
 
 // Size returns the size of the file without its checksum.
@@ -56,4 +59,4 @@ func (s *Snapshot) Read(p []byte) (int, error) {
 }
 
 // Close deletes the snapshot.
-func (s *Snapshot) Close() error { return errors.Join(s.file.Close(), os.RemoveAll(s.dir)) }
+func (s *Snapshot) Close() error { return errors.Join(s.file.Close(), s.fs.RemoveAll(s.dir)) }

@@ -16,6 +16,7 @@ import (
 // finally merges the files by reading them together. It has no goroutines, so each call returns its
 // own failure, for example that the disk is full.
 type sorter struct {
+	fs      vfs.FS
 	prefix  string
 	options *pebble.Options
 	files   []string
@@ -35,11 +36,11 @@ const sortBytes = 16 << 20
 const sortBlockBytes = 64 << 10
 
 // newSorter returns a sorter whose files have paths that begin with prefix.
-func newSorter(prefix string, room func(bytes int64) error) *sorter {
+func newSorter(fs vfs.FS, prefix string, room func(bytes int64) error) *sorter {
 	o := &pebble.Options{FormatMajorVersion: pebble.FormatMinSupported} // blocks of rows are cheaper to write than columns
 	o.Levels[0].BlockSize = sortBlockBytes
 	o.EnsureDefaults()
-	return &sorter{prefix: prefix, options: o, room: room}
+	return &sorter{fs: fs, prefix: prefix, options: o, room: room}
 }
 
 // put adds a record. Keys must be unique.
@@ -66,7 +67,7 @@ func (s *sorter) flush() (err error) {
 	}
 	slices.SortFunc(s.records, func(a, b sortedRecord) int { return bytes.Compare(s.data[a.key:a.value], s.data[b.key:b.value]) })
 	path := fmt.Sprintf("%s-%d", s.prefix, len(s.files))
-	f, err := vfs.Default.Create(path, vfs.WriteCategoryUnspecified)
+	f, err := s.fs.Create(path, vfs.WriteCategoryUnspecified)
 	if err != nil {
 		return err
 	}
@@ -91,7 +92,7 @@ func (s *sorter) sorted() (*pebble.Iterator, error) {
 	s.data, s.records = nil, nil
 	files := make([][]sstable.ReadableFile, 0, len(s.files))
 	for _, path := range s.files {
-		f, err := vfs.Default.Open(path)
+		f, err := s.fs.Open(path)
 		if err != nil {
 			for _, open := range files {
 				_ = open[0].Close()

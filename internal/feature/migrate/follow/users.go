@@ -158,7 +158,7 @@ func (f *Follower) readPasswords(ctx context.Context, now *machine.Following) (_
 	if err := r.Snapshot(ctx, f.FS, path, func(int64, int64) {}); err != nil {
 		return nil, err
 	}
-	file, err := etcdfile.Open(path, etcdfile.OpenOptions{})
+	file, err := etcdfile.Open(path, etcdfile.OpenOptions{FS: f.FS})
 	if err != nil {
 		return nil, err
 	}

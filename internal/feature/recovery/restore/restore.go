@@ -148,7 +148,7 @@ func (o *Options) scratchDir() string {
 // Fill makes the store of a member of a new cluster from a snapshot, o.From, in the directory storeDir. It returns the position at
 // which the log begins. Of the other options only Finish, FS and the ImportOptions count.
 func Fill(ctx context.Context, o Options, id ident.Identity, members []member.Member, storeDir string) (Result, ident.Position, error) {
-	f, err := etcdfile.Open(o.From, etcdfile.OpenOptions{})
+	f, err := etcdfile.Open(o.From, etcdfile.OpenOptions{FS: o.FS})
 	if err != nil {
 		return Result{}, ident.Position{}, err
 	}
