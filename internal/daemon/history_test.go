@@ -220,7 +220,7 @@ func testUnreadTransfersAreLimited(t *testing.T) {
 		},
 	}
 	for what, open := range kinds {
-		for i := range 12 {
+		for i := range 13 { // the share of an address whose connections are light
 			if err := open(unread); err != nil {
 				t.Fatalf("%s, number %d: %v", what, i, err)
 			}

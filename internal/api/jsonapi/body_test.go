@@ -23,7 +23,7 @@ import (
 func TestArrivalTimeout(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		r, w := io.Pipe()
-		claim := requestmem.NewBudget(1 << 20).Claim(netip.Addr{})
+		claim := requestmem.NewBudget(1<<20).Claim(netip.Addr{}, 0)
 		claim.OnTimeout = func() { w.CloseWithError(os.ErrDeadlineExceeded) }
 		half := `"` + strings.Repeat("x", 10_000)
 		go func() {
@@ -50,7 +50,7 @@ func TestBodyWithoutEnd(t *testing.T) {
 			Conn:    closedConn{},
 			Address: func(*http.Request) net.Addr { return nil },
 			Claim: func(context.Context) *requestmem.Claim {
-				claim := budget.Claim(netip.Addr{})
+				claim := budget.Claim(netip.Addr{}, 0)
 				claim.OnTimeout = func() { w.CloseWithError(os.ErrDeadlineExceeded) }
 				return claim
 			},

@@ -4,14 +4,15 @@
 //
 // Invariants:
 //
-//	R1  Large requests together take at most the budget, and those of one address three quarters of it.
+//	R1  Large requests together take at most the budget. One address and one connection leave a part of it
+//	    to the others: see package share.
 //	R2  Small requests may use a reserve beyond the budget, so that large ones do not crowd them out.
 //	    The smallest are never refused.
 //	R3  Nothing waits: a request that does not fit is refused.
 //
 // Use:
 //
-//	claim := budget.Claim(address)
+//	claim := budget.Claim(address, connection)
 //	defer claim.Close()
 //	if err := claim.Grow(requestmem.ProtoBytes(descriptor, request)); err != nil { … }
 package requestmem
@@ -21,6 +22,8 @@ import (
 	"net/netip"
 	"sync"
 	"time"
+
+	"holdfast/internal/lib/share"
 )
 
 // The sizes up to which a request counts as small (it may use the reserve) or tiny (never refused), and the minimum
@@ -45,13 +48,16 @@ var (
 type Budget struct {
 	limit int64
 
-	mu        sync.Mutex
-	used      int64
-	byAddress map[netip.Addr]int64
+	mu           sync.Mutex
+	used         int64
+	byAddress    map[netip.Addr]int64
+	byConnection map[uint64]int64
 }
 
 // NewBudget returns a budget of this many bytes.
-func NewBudget(bytes int64) *Budget { return &Budget{limit: bytes, byAddress: map[netip.Addr]int64{}} }
+func NewBudget(bytes int64) *Budget {
+	return &Budget{limit: bytes, byAddress: map[netip.Addr]int64{}, byConnection: map[uint64]int64{}}
+}
 
 // Used returns the bytes of all claims.
 func (b *Budget) Used() int64 {
@@ -65,14 +71,17 @@ type Claim struct {
 	// OnTimeout, if not nil, ends a request that has not arrived within ArrivalTimeout.
 	OnTimeout func()
 
-	b      *Budget
-	from   netip.Addr
-	bytes  int64 // guarded by b.mu, like closed
-	closed bool
+	b          *Budget
+	from       netip.Addr
+	connection uint64
+	bytes      int64 // guarded by b.mu, like closed
+	closed     bool
 }
 
 // Claim returns an empty claim of a client. Clients with an invalid address are limited only together.
-func (b *Budget) Claim(from netip.Addr) *Claim { return &Claim{b: b, from: from} }
+func (b *Budget) Claim(from netip.Addr, connection uint64) *Claim {
+	return &Claim{b: b, from: from, connection: connection}
+}
 
 // Grow adds n bytes to the claim of one request, or returns ErrTooMany or ErrTooLarge.
 func (c *Claim) Grow(n int64) error {
@@ -126,8 +135,8 @@ func (c *Claim) empty(closing bool) {
 }
 
 // check returns an error unless n more bytes fit into the budget, for a request whose total size is whole. Tiny
-// requests always fit. Small ones may use a reserve beyond the budget, so that large ones cannot crowd them out. One
-// client address gets three quarters at most. The caller holds b.mu.
+// requests always fit. Small ones may use a reserve beyond the budget, so that large ones cannot crowd them out.
+// The caller holds b.mu.
 func (c *Claim) check(n, whole int64) error {
 	limit := c.b.limit
 	switch {
@@ -136,14 +145,16 @@ func (c *Claim) check(n, whole int64) error {
 	case whole <= smallBytes:
 		limit += max(limit/4, minReserve)
 	}
-	addressLimit := limit
+	own := c.b.byConnection[c.connection] + n
+	totalLimit := share.Limit(limit, own)
+	addressLimit := totalLimit
 	if c.from.IsValid() {
-		addressLimit = limit / 4 * 3
+		addressLimit = share.AddressLimit(limit, own)
 	}
 	switch {
 	case whole > addressLimit:
 		return ErrTooLarge
-	case c.closed || c.b.used+n > limit || c.b.byAddress[c.from]+n > addressLimit:
+	case c.closed || c.b.used+n > totalLimit || c.b.byAddress[c.from]+n > addressLimit:
 		return ErrTooMany
 	}
 	return nil
@@ -155,6 +166,9 @@ func (c *Claim) add(n int64) {
 	}
 	c.bytes += n
 	c.b.used += n
+	if c.b.byConnection[c.connection] += n; c.b.byConnection[c.connection] == 0 {
+		delete(c.b.byConnection, c.connection)
+	}
 	if c.b.byAddress[c.from] += n; c.b.byAddress[c.from] == 0 {
 		delete(c.b.byAddress, c.from)
 	}

@@ -27,7 +27,8 @@ func TestBudget(t *testing.T) {
 	for range 20_000 {
 		from := netip.AddrFrom4([4]byte{192, 0, 2, byte(r.IntN(3))})
 		size := 1 + r.Int64N([]int64{TinyBytes, smallBytes, smallBytes, most}[r.IntN(4)])
-		all, own, limit := size, size, int64(most)
+		connection := r.Uint64N(100)
+		all, own, ofConnection, limit := size, size, size, int64(most)
 		for c, n := range held {
 			if r.IntN(600) == 0 {
 				c.Close()
@@ -38,18 +39,25 @@ func TestBudget(t *testing.T) {
 			if all += n; c.from == from {
 				own += n
 			}
+			if c.connection == connection {
+				ofConnection += n
+			}
 		}
 		if size <= smallBytes {
 			limit += minReserve
+		}
+		var kept int64 // for light connections
+		if ofConnection > limit/32 {
+			kept = limit / 16
 		}
 		var want error
 		switch {
 		case size > most/4*3:
 			want = ErrTooLarge
-		case size > TinyBytes && (all > limit || own > limit/4*3):
+		case size > TinyBytes && (all > limit-kept || own > limit/16*13-kept):
 			want = ErrTooMany
 		}
-		c := b.Claim(from)
+		c := b.Claim(from, connection)
 		if err := c.Grow(size); !errors.Is(err, want) {
 			t.Fatalf("%d bytes, which make %d of the address and %d of all: %v, want %v", size, own, all, err, want)
 		} else if err == nil {
@@ -59,7 +67,7 @@ func TestBudget(t *testing.T) {
 	for c := range held {
 		c.Close()
 	}
-	if b.Used() != 0 || len(b.byAddress) != 0 {
+	if b.Used() != 0 || len(b.byAddress)+len(b.byConnection) != 0 {
 		t.Errorf("%d bytes of %d addresses are left", b.Used(), len(b.byAddress))
 	}
 }

@@ -247,7 +247,7 @@ func TestManyUnreadLists(t *testing.T) {
 	ctx, leave := context.WithCancel(timeout(t))
 	defer leave()
 	all := allKeys(pb.RangeRequest_KEY)
-	for range minLazyAnswers / 4 * 3 {
+	for range minLazyAnswers / 16 * 13 { // the share of an address whose connections are light
 		unread(t, ctx, address, pb.KV_Range_FullMethodName, all)
 	}
 	kv := pb.NewKVClient(dial(t, address, anySize))

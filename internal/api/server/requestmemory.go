@@ -28,7 +28,8 @@ const minRequests = 8
 // Claim returns an empty claim (a share of the memory for all requests) for the client of ctx. If a request does not
 // arrive in time, the claim resets its stream, or else closes the connection.
 func (s *Server) Claim(ctx context.Context) *requestmem.Claim {
-	claim := s.requestMemory.Claim(listener.CallerAddress(ctx))
+	connection, _ := listener.ConnectionOf(ctx)
+	claim := s.requestMemory.Claim(listener.CallerAddress(ctx), connection)
 	claim.OnTimeout = func() {
 		if conn, ok := listener.FromContext(ctx); !grpcserver.Reset(ctx) && ok {
 			_ = conn.Close()

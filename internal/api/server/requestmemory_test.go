@@ -47,7 +47,7 @@ func TestEveryRequestCounts(t *testing.T) {
 		_ = stream.SendMsg(request) // RecvMsg has the reason for a failure
 		return stream.RecvMsg(&pb.StatusRequest{})
 	}
-	others := s.requestMemory.Claim(netip.Addr{})
+	others := s.requestMemory.Claim(netip.Addr{}, 0)
 	others.Add(s.o.Settings.MaxPendingBytes)
 	for _, m := range s.methods {
 		if m.request == nil && !strings.HasPrefix(m.service, "v3") {

@@ -43,6 +43,9 @@ func TestStreamsWithoutEnd(t *testing.T) {
 	if _, err := healthpb.NewHealthClient(conn).Check(timeout(t), &healthpb.HealthCheckRequest{}); err != nil {
 		t.Errorf("a call that is no stream: %v", err)
 	}
+	if err := openStream(ctx, dial(t, address)); err != nil {
+		t.Errorf("another connection of the address: %v", err)
+	}
 	cancel()
 	again := timeout(t)
 	for range 75 {

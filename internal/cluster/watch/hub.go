@@ -84,7 +84,7 @@ type Hub struct {
 		newLagging []*Watcher // lagging watchers that the catch-up loop has not taken over yet
 		absent     absentWatchers
 		streams    int
-		clients    map[string]int // number of streams by connection
+		clients    map[string]*usage // by connection
 		watchers   int
 		cost       int64 // memory of all watchers, see costOf
 	}
@@ -93,6 +93,12 @@ type Hub struct {
 	wakes   []*Stream // streams to wake after the hub's lock is released
 	touched []*Watcher
 	groups  []*group
+}
+
+// usage is what one connection holds of the hub's limits. The hub's lock guards it.
+type usage struct {
+	streams, watchers int
+	cost              int64
 }
 
 // counts holds counters that are read without a lock.
@@ -129,7 +135,7 @@ func New(kv *mvcc.Store, o Options) *Hub {
 	h.mu.rev = kv.Revision()
 	h.mu.ring.limit, h.mu.ring.maxBytes = o.RingBytes, o.RingMaxBytes
 	h.mu.ring.reset(h.mu.rev + 1)
-	h.mu.clients = make(map[string]int)
+	h.mu.clients = make(map[string]*usage)
 	return h
 }
 

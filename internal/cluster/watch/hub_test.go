@@ -365,3 +365,25 @@ func TestLateWantBefore(t *testing.T) {
 		t.Error("a watcher lags although the ring has all that it wants")
 	}
 }
+
+// A connection that leaks watches on any number of streams leaves room for other connections.
+func TestLeakedWatchesLeaveAShare(t *testing.T) {
+	for _, o := range []Options{{Watchers: 320}, {WatcherBytes: 320 * costOf(point("k"))}} {
+		w := newWorld(t, mvcc.Options{}, o)
+		leak := func(client string) (watches int) {
+			for ; ; watches++ {
+				s, err := w.hub.NewStream(client)
+				if err != nil {
+					t.Fatal(err)
+				}
+				t.Cleanup(s.Close)
+				if s.Watch(Request{Interval: point("k")}); s.Take(nil)[0].Canceled {
+					return watches
+				}
+			}
+		}
+		if got := [...]int{leak("a"), leak("b"), leak("c"), leak("d")}; got != [...]int{300, 10, 10, 0} {
+			t.Errorf("the connections got %v watches", got)
+		}
+	}
+}

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/lib/share"
 	"holdfast/internal/lib/wakeup"
 )
 
@@ -28,14 +29,16 @@ func (h *Hub) NewStream(client string) (*Stream, error) {
 	s.mu.watchers = make(map[int64]*Watcher)
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	s.usage = cmp.Or(h.mu.clients[client], new(usage))
 	switch {
-	case h.mu.streams >= h.o.Streams:
+	case h.mu.streams >= share.Limit(h.o.Streams, s.usage.streams+1):
 		return nil, ErrTooManyStreams
-	case h.mu.clients[client] >= h.o.StreamsPerClient:
+	case s.usage.streams >= h.o.StreamsPerClient:
 		return nil, ErrTooManyOfClient
 	}
 	h.mu.streams++
-	h.mu.clients[client]++
+	s.usage.streams++
+	h.mu.clients[client] = s.usage
 	h.counts.streams.Add(1)
 	return s, nil
 }
@@ -79,7 +82,7 @@ func (s *Stream) Close() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.mu.streams--
-	if h.mu.clients[s.client]--; h.mu.clients[s.client] == 0 {
+	if s.usage.streams--; s.usage.streams == 0 {
 		delete(h.mu.clients, s.client)
 	}
 	h.counts.streams.Add(-1)
@@ -98,6 +101,8 @@ func (h *Hub) removeWatcher(w *Watcher) {
 	delete(s.mu.watchers, w.id)
 	h.mu.cost -= costOf(w.interval)
 	h.mu.watchers--
+	s.usage.cost -= costOf(w.interval)
+	s.usage.watchers--
 	h.counts.watchers.Add(-1)
 	if w.prevKV {
 		h.counts.prevKV.Add(-1)
@@ -154,9 +159,9 @@ func (s *Stream) validate(r *Request) error {
 	switch {
 	case len(s.mu.watchers) >= h.o.WatchersPerStream:
 		return errTooManyOfStream
-	case h.mu.watchers >= h.o.Watchers:
+	case h.mu.watchers >= share.Limit(h.o.Watchers, s.usage.watchers+1):
 		return errTooManyWatchers
-	case h.mu.cost+costOf(r.Interval) > h.o.WatcherBytes:
+	case h.mu.cost+costOf(r.Interval) > share.Limit(h.o.WatcherBytes, s.usage.cost+costOf(r.Interval)):
 		return errTooManyKeysBytes
 	}
 	if r.ID == 0 {
@@ -172,6 +177,8 @@ func (s *Stream) register(r *Request) *Watcher {
 	w.id = r.ID
 	s.mu.watchers[w.id] = w
 	s.mu.maxStart = max(s.mu.maxStart, w.start)
+	s.usage.cost += costOf(w.interval)
+	s.usage.watchers++
 	s.hub.mu.cost += costOf(w.interval)
 	s.hub.mu.watchers++
 	s.hub.counts.watchers.Add(1)

@@ -40,6 +40,7 @@ type Stream struct {
 
 	hub    *Hub
 	client string // names the connection
+	usage  *usage // of that connection
 	ready  chan struct{}
 	notify func() // called instead of signalling ready, if set
 

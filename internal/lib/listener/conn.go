@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"net"
 	"sync"
+	"sync/atomic"
 
 	"google.golang.org/grpc/peer"
 )
@@ -16,6 +17,7 @@ type Conn struct {
 	peeked   []byte // read to detect the protocol and not yet replayed; set like Conn
 	raw      *rawConn
 	port     *Port
+	id       uint64 // see ConnectionOf
 
 	mu struct {
 		sync.Mutex
@@ -100,6 +102,22 @@ func FromContext(ctx context.Context) (*Conn, bool) {
 	}
 	address, ok := p.Addr.(peerAddress)
 	return address.connection, ok
+}
+
+// lastConnID numbers the connections of all ports.
+var lastConnID atomic.Uint64
+
+// ConnectionOf returns a number that no other connection of this process has, and the client's address. The number is 0
+// if no Port accepted the connection. The address may then be nil.
+func ConnectionOf(ctx context.Context) (id uint64, address net.Addr) {
+	p, ok := peer.FromContext(ctx)
+	if !ok {
+		return 0, nil
+	}
+	if a, ok := p.Addr.(peerAddress); ok {
+		return a.connection.id, a.Addr
+	}
+	return 0, p.Addr
 }
 
 // ReleaseOnClose binds a resource that the answer to the call of ctx holds to the connection of the call. The resource

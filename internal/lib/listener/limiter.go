@@ -8,26 +8,29 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
+
+	"holdfast/internal/lib/share"
 )
 
 // Limiter limits how many resources of one kind, such as streams, clients hold open. Each takes memory until
-// its client closes it. One address may hold at most three quarters of the total.
+// its client closes it. Package share has the part that one address and one connection may hold.
 type Limiter struct {
-	what, advice         string // such as "streams"; and what a client with too many may do
-	limit, maxPerAddress int
+	what, advice string // such as "streams"; and what a client with too many may do
+	limit        int
 
 	mu struct {
 		sync.Mutex
-		taken int
-		of    map[netip.Addr]int
+		taken        int
+		of           map[netip.Addr]int
+		ofConnection map[uint64]int
 	}
 }
 
 // NewLimiter returns a Limiter for limit items. what names them in errors, in the plural. advice tells a
 // client with too many what to do.
 func NewLimiter(what, advice string, limit int) *Limiter {
-	p := &Limiter{what: what, advice: advice, limit: limit, maxPerAddress: max(1, limit/4*3)}
-	p.mu.of = map[netip.Addr]int{}
+	p := &Limiter{what: what, advice: advice, limit: limit}
+	p.mu.of, p.mu.ofConnection = map[netip.Addr]int{}, map[uint64]int{}
 	return p
 }
 
@@ -35,24 +38,30 @@ func NewLimiter(what, advice string, limit int) *Limiter {
 // release once, when the call is over. The error is a gRPC status.
 func (p *Limiter) Acquire(ctx context.Context) (release func(), err error) {
 	from := CallerAddress(ctx)
+	connection, _ := ConnectionOf(ctx)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.mu.taken >= p.limit {
+	own := p.mu.ofConnection[connection] + 1
+	if p.mu.taken >= share.Limit(p.limit, own) {
 		return nil, status.Errorf(codes.ResourceExhausted, "too many open %s: this member serves %d at a time; %s", p.what, p.limit, p.advice)
 	}
-	if from.IsValid() && p.mu.of[from] >= p.maxPerAddress {
+	if most := share.AddressLimit(p.limit, own); from.IsValid() && p.mu.of[from] >= most {
 		return nil, status.Errorf(codes.ResourceExhausted, "too many open %s from this address: one address may have %d of the %d "+
-			"that this member serves; %s", p.what, p.maxPerAddress, p.limit, p.advice)
+			"that this member serves; %s", p.what, most, p.limit, p.advice)
 	}
 	p.mu.taken++
 	p.mu.of[from]++
-	return func() { p.release(from) }, nil
+	p.mu.ofConnection[connection] = own
+	return func() { p.release(from, connection) }, nil
 }
 
-func (p *Limiter) release(from netip.Addr) {
+func (p *Limiter) release(from netip.Addr, connection uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.mu.taken--
+	if p.mu.ofConnection[connection]--; p.mu.ofConnection[connection] == 0 {
+		delete(p.mu.ofConnection, connection)
+	}
 	if p.mu.of[from]--; p.mu.of[from] == 0 {
 		delete(p.mu.of, from)
 	}

@@ -185,7 +185,7 @@ func (p *Port) Run() error {
 		}
 		withinLimit := p.acquire(addressOf(accepted.RemoteAddr()))
 		w := &rawConn{Conn: tlsjoin.Conn{Conn: accepted}, pending: p.pending}
-		conn := &Conn{Conn: w, raw: w, port: p}
+		conn := &Conn{id: lastConnID.Add(1), Conn: w, raw: w, port: p}
 		g := p.pending.add(accepted, p.done)
 		if g == nil {
 			_ = conn.Close()
