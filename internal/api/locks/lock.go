@@ -112,8 +112,12 @@ func (o internalClient) enqueue(prefix string, putIfExists *pb.PutRequest, c *lo
 			put.Request = &pb.RequestOp_RequestPut{RequestPut: putIfExists}
 		}
 		// The key can only be deleted once it is known whether it was written. So this waits for the
-		// write even if the caller gives up.
-		reply, err := o.uncancelled().txn(&pb.TxnRequest{
+		// write even if the caller gives up. A first write that is dropped before the log leaves nothing to delete.
+		writer := o.uncancelled()
+		if c.written == 0 {
+			writer.ctx = command.WithoutCancelInLog(o.ctx)
+		}
+		reply, err := writer.txn(&pb.TxnRequest{
 			Compare: []*pb.Compare{created(c.key, seen.GetCreateRevision()), notWrittenAfter(c.key, seen.GetModRevision())},
 			Success: []*pb.RequestOp{put, getOp(firstCreated(prefix))},
 			Failure: []*pb.RequestOp{getOp(&pb.RangeRequest{Key: c.key})},

@@ -54,6 +54,7 @@ func directProposal[R access.Proposable](k command.Kind,
 				p.fail(err)
 				return true
 			}
+			c.Demand = demandOf(call.Context(), &p.demand, &request)
 			s.node.ProposeAsync(p, c)
 			return true
 		}
@@ -67,6 +68,8 @@ type directCall struct {
 	call  *grpcserver.Call
 	start time.Time
 	claim *requestmem.Claim
+
+	demand command.Demand // of a write; it is here to save an allocation
 }
 
 // Canceled reports whether the client no longer waits for the answer.

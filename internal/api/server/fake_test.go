@@ -90,11 +90,11 @@ func (f *fakeNode) AwaitAlarm(context.Context)         {}
 func (f *fakeNode) NoSpaceReason() string              { f.mu.Lock(); defer f.mu.Unlock(); return f.mu.shortage }
 func (f *fakeNode) Status() node.Status                { f.mu.Lock(); defer f.mu.Unlock(); return f.mu.status }
 
-// CheckSpace refuses the requests that the test has chosen: all of them, or those from a certain size.
-func (f *fakeNode) CheckSpace(bytes int64) error {
+// checkSpace refuses the requests that the test has chosen: all of them, or those from a certain size.
+func (f *fakeNode) checkSpace(d *command.Demand) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.mu.room > 0 && bytes < f.mu.room {
+	if d == nil || d.Growth < max(f.mu.room, 1) {
 		return nil
 	}
 	return f.mu.space
@@ -112,6 +112,9 @@ func (f *fakeNode) Downgrading() bool {
 }
 
 func (f *fakeNode) Propose(ctx context.Context, c command.Command) (machine.Reply, error) {
+	if err := f.checkSpace(c.Demand); err != nil {
+		return machine.Reply{}, err
+	}
 	return f.propose(ctx, c)
 }
 
@@ -120,7 +123,7 @@ func (f *fakeNode) ProposeAsync(caller node.Caller, c command.Command) {
 		f.direct()
 	}
 	go func() {
-		reply, err := f.propose(context.Background(), c)
+		reply, err := f.Propose(context.Background(), c)
 		caller.OnResult(reply, err, true)
 	}()
 }

@@ -33,9 +33,6 @@ func (s *Server) decodePut(request []byte) (p command.Put, payload []byte, err e
 	if err := p.Check(); err != nil {
 		return p, nil, rpcerror.Status(err)
 	}
-	if err := s.node.CheckSpace(p.Growth()); err != nil {
-		return p, nil, rpcerror.Status(err)
-	}
 	if !allFieldsKnown {
 		request = command.AppendPut(nil, &p)
 	}
@@ -82,11 +79,6 @@ func (s *Server) decodeTxn(request []byte) (t command.Txn, payload []byte, err e
 	}
 	if err := t.Check(int(s.o.Settings.MaxTxnOps)); err != nil {
 		return t, nil, rpcerror.Status(err)
-	}
-	if growth := t.Growth(); growth > 0 {
-		if err := s.node.CheckSpace(growth); err != nil {
-			return t, nil, rpcerror.Status(err)
-		}
 	}
 	if !allFieldsKnown {
 		request = command.AppendTxn(nil, &t)

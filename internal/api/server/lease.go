@@ -57,9 +57,6 @@ func (s *Server) decodeLeaseGrant(request []byte) (g command.LeaseGrant, payload
 	if g, _, err = command.DecodeLeaseGrant(request); err != nil {
 		return g, nil, rpcerror.Malformed(err)
 	}
-	if err := s.node.CheckSpace(command.LeaseGrowth); err != nil {
-		return g, nil, rpcerror.Status(err)
-	}
 	g.TTL = max(g.TTL, s.o.MinLeaseTTL)
 	if g.ID == 0 {
 		g.ID = ident.LeaseID(1 + rand.Int64N(math.MaxInt64))

@@ -8,6 +8,7 @@ import (
 	"holdfast/internal/api/access"
 	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/lib/listener"
 	"holdfast/internal/state/auth"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/machine"
@@ -48,6 +49,7 @@ func proposeReply[R access.Proposable](ctx context.Context, s *Server, k command
 		if err != nil {
 			return machine.Reply{}, err
 		}
+		c.Demand = demandOf(ctx, &command.Demand{Client: command.ClientIn(ctx)}, request)
 		reply, err := s.node.Propose(ctx, c)
 		switch {
 		case errors.Is(reply.Err, machine.ErrAuthChanged):
@@ -60,6 +62,16 @@ func proposeReply[R access.Proposable](ctx context.Context, s *Server, k command
 		}
 	}
 	return machine.Reply{}, rpcerror.Status(refused)
+}
+
+// demandOf fills d with what the node needs to admit a decoded request, and returns it. It returns nil for a request
+// that needs neither a turn nor space.
+func demandOf(ctx context.Context, d *command.Demand, request any) *command.Demand {
+	if !d.Describe(request) {
+		return nil
+	}
+	d.Connection, d.Address = listener.ConnectionOf(ctx)
+	return d
 }
 
 // holdTimeout is how long a change waits at most while the cluster fails back to an etcd.

@@ -92,8 +92,6 @@ type Node interface {
 	ProposeAsync(caller node.Caller, c command.Command)
 	// Current reports whether ReadIndex would return at once. It must be cheap.
 	Current() bool
-	// CheckSpace returns node.ErrNoSpace if there is no room for a command that may add this many bytes to the store.
-	CheckSpace(bytes int64) error
 	// NoSpaceReason returns why the member itself has no room, and which setting limits it. It is empty
 	// while there is room.
 	NoSpaceReason() string

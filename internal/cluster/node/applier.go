@@ -20,6 +20,8 @@ type applier struct {
 	queue mailbox[replica.Work]
 	busy  atomic.Int64  // nanoseconds spent applying since the start
 	steps atomic.Uint64 // grows while a large command makes progress
+	// queuedAt is the node's time when committed entries were last put into queue.
+	queuedAt atomic.Int64
 	// patientUntil is the node's time before which no request times out, because a very large command makes progress.
 	patientUntil atomic.Int64
 
@@ -70,6 +72,9 @@ func (a *applier) run() error {
 		}
 		n.hub.Publish(p.Changes())
 		n.queue.deliver(p.Replies())
+		if n.queue.waitingForTurn() > 0 {
+			n.loop.signal() // the backlog has become shorter
+		}
 		n.current.Load().wakeMaintenance()
 		if applied.Position.Term != term {
 			// A command that was proposed in an earlier term and has not arrived by now never will. Propose it again.
@@ -86,19 +91,22 @@ func (a *applier) run() error {
 			a.patientUntil.Store(int64(now + n.requestTimeout()))
 		}
 	}
+	local := machine.Local{Boot: n.Boot, Progress: progress, Stopwatch: func() int64 { return int64(n.now()) }}
 	var parked *pauseRequest
 	for {
 		work = a.queue.take(work)
 		if len(work) > 0 {
 			started := n.now()
 			marked = started
+			n.queue.committedBy.Store(a.queuedAt.Load())
 			if !a.discarding.Load() {
 				n.Writers.Begin()
 				if n.BeforeApply != nil {
 					n.BeforeApply()
 				}
 				a.readAhead(work)
-				err := n.Replica.ApplyWork(work, machine.Local{Boot: n.Boot, PrevKV: n.hub.WantsPrevKV(), Progress: progress}, deliver)
+				local.PrevKV = n.hub.WantsPrevKV()
+				err := n.Replica.ApplyWork(work, local, deliver)
 				n.Writers.End()
 				if err != nil {
 					return err

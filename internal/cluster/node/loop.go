@@ -156,6 +156,7 @@ func (l *loopState) tick() {
 	if l.canReadIndex() {
 		l.node.metrics.readsSlow.Add(float64(l.node.reads.retry(l.node.now(), readRetry, l.node.Replica.ReadIndex)))
 	}
+	l.node.queue.tickTurns(now)
 	if l.node.extraTime() <= 0 {
 		l.node.metrics.proposalsFailed.Add(float64(l.node.queue.expire(l.node.now(), l.timeoutError)))
 	}
@@ -261,6 +262,7 @@ func (l *loopState) canReadIndex() bool {
 
 // propose puts waiting commands into the log if this member leads. Otherwise it forwards them to the leader.
 func (l *loopState) propose() error {
+	l.node.queue.admit()
 	if l.state.Role != raft.StateLeader {
 		l.forward()
 		return l.proposeMemberChanges()
@@ -417,6 +419,7 @@ func (l *loopState) dispatch() error {
 			}
 			l.queueAppend(w)
 		case *replica.Apply:
+			l.node.applier.queuedAt.Store(int64(l.node.now()))
 			l.node.applier.queue.put(w)
 		case *replica.Configure:
 			// Sync the commit index. A member that starts without it would wait for the vote of a removed member.

@@ -163,6 +163,8 @@ type Node struct {
 	hub       *watch.Hub
 	metrics   *metrics
 
+	limitReports limitReports
+
 	current  atomic.Pointer[Handle] // see Hold
 	archived atomic.Int64           // see KeepVersions
 
@@ -227,7 +229,7 @@ func New(c Config) *Node {
 	})
 	n.applied.Store(new(m.State()))
 	publishStatus(n, n.Replica.State())
-	n.queue.corrupt = n.Corrupt
+	n.queue.corrupt, n.queue.now, n.queue.limited = n.Corrupt, n.now, n.reportLimited
 	n.Trust.mu.corrupt = make(chan struct{})
 	n.Observer.Begin(n)
 	metric.Collect(c.Registerer, func(r metric.Report) { report(n, r) })

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"holdfast/internal/cluster/admission"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/invariant"
 	"holdfast/internal/state/command"
@@ -26,10 +27,12 @@ type proposal struct {
 	command  command.Command
 	started  time.Duration // in the node's time, as is deadline
 	deadline time.Duration
-	waits    bool       // it is in the queue's list priority or waiting
+	waits    bool       // it is in the queue's list priority or waiting, or waits for its turn
 	term     ident.Term // the term that it is bound to while it does not wait
 	forward  uint64     // the number of its forward while it is bound to another member's term; belongs to the loop
 	detached bool       // the caller has left, or has its answer; the queue drops the proposal when it meets it
+
+	turn admission.Ticket[*proposal] // used if the command has a Demand; see turns.go
 
 	reply  machine.Reply
 	err    error
@@ -68,8 +71,8 @@ const priorityShare = 16
 const maxRenewals = 1024
 
 // proposalQueue holds the proposals of this member from the call to the answer. It is bounded in number and bytes. If
-// it is full, a caller is refused at once and never delayed. A large command is accepted as readily as a small one: a
-// proposal is refused only if the bytes already in the queue have reached the bound.
+// it is full, a caller is refused at once, that of the heaviest connection first. A large command is accepted as
+// readily as a small one: a proposal is refused only if the bytes already in the queue have reached the bound.
 type proposalQueue struct {
 	maxCount int
 	maxBytes int
@@ -78,9 +81,12 @@ type proposalQueue struct {
 	// in its own synctest bubble, and a channel must not move from one bubble to another.
 	pool sync.Pool
 
-	timeWanted atomic.Bool // make an entry even if no proposal waits; see Node.LogTime
+	timeWanted  atomic.Bool  // make an entry even if no proposal waits; see Node.LogTime
+	committedBy atomic.Int64 // the node's time by which the entries that are being applied were committed
 
-	corrupt func() bool // see Node.Corrupt; nil for never
+	corrupt func() bool                               // see Node.Corrupt; nil for never
+	now     func() time.Duration                      // the node's time
+	limited func(limitation, string, *command.Demand) // see Node.reportLimited
 
 	mu struct {
 		sync.Mutex
@@ -88,18 +94,24 @@ type proposalQueue struct {
 		sequence     uint64               // of the last proposal; it only grows, so it is unique within a boot
 		priority     []*proposal          // priority commands that wait, oldest first; they go before the others
 		waiting      []*proposal          // the other commands that wait, oldest first
-		count        int                  // the number of waiting proposals, without the detached ones
+		count        int                  // the number of proposals in these two lists, without the detached ones
 		pending      map[uint64]*proposal // all undecided proposals, by sequence
 		bytes        int                  // payload bytes of pending
 		renewals     int                  // the number of pending renewals of leases
-		waitingBytes int                  // payload bytes of the waiting proposals
+		waitingBytes int                  // payload bytes of the proposals in count
+
+		turns     *admission.Queue[*proposal] // orders the writes of clients before they join waiting
+		lastReply time.Duration               // when a client's write was last applied
 	}
 }
 
 func newProposalQueue(maxCount, maxBytes int) *proposalQueue {
 	q := &proposalQueue{maxCount: maxCount, maxBytes: maxBytes}
 	q.pool.New = func() any { return &proposal{done: make(chan struct{}, 1)} }
+	q.now = func() time.Duration { return 0 }
+	q.limited = func(limitation, string, *command.Demand) {}
 	q.mu.pending = make(map[uint64]*proposal)
+	q.mu.turns = admission.NewQueue[*proposal]()
 	return q
 }
 
@@ -113,27 +125,41 @@ func (q *proposalQueue) init(boot uint64) { q.mu.sequence = boot % (1 << 41) }
 // must wake the loop: nothing else waited, or p has priority.
 func (q *proposalQueue) add(p *proposal) (first bool, err error) {
 	q.mu.Lock()
-	defer q.mu.Unlock()
-	if q.mu.closed != nil {
-		return false, q.mu.closed
+	evicted, err := q.reserve(p)
+	if err == nil {
+		if d := p.command.Demand; d != nil {
+			p.turn.Owner = p
+			q.mu.turns.Add(&p.turn, d, len(p.command.Payload), p.started)
+		}
+		q.enqueue(p)
+		first = q.mu.count == 1 || isPriority(&p.command)
 	}
-	maxCount, maxBytes := q.maxCount, q.maxBytes
-	priority := isPriority(&p.command)
-	if priority {
-		maxCount += maxCount/priorityShare + 1
-		maxBytes += maxBytes / priorityShare
+	q.mu.Unlock()
+	for _, e := range evicted {
+		q.limited(refusedForMemory, e.command.User, e.command.Demand)
+	}
+	q.failAll(evicted, ErrTooManyRequests)
+	return first, err
+}
+
+// reserve counts p against the bounds of the queue. The caller holds the lock, and refuses the evicted proposals.
+func (q *proposalQueue) reserve(p *proposal) (evicted []*proposal, err error) {
+	if q.mu.closed != nil {
+		return nil, q.mu.closed
 	}
 	if p.command.Kind == command.KindLeaseRenew {
 		if q.mu.renewals >= maxRenewals {
-			return false, ErrTooManyRequests
+			return nil, ErrTooManyRequests
 		}
 		q.mu.renewals++
-	} else if len(q.mu.pending)-q.mu.renewals >= maxCount || q.mu.bytes >= maxBytes {
-		return false, ErrTooManyRequests
+	} else {
+		var fits bool
+		if evicted, fits = q.makeRoom(p); !fits {
+			return evicted, ErrTooManyRequests
+		}
 	}
 	q.mu.bytes += len(p.command.Payload)
-	q.enqueue(p)
-	return q.mu.count == 1 || priority, nil
+	return evicted, nil
 }
 
 // enqueue makes p wait under a new sequence. The bytes of p are already counted. The caller holds the lock.
@@ -142,6 +168,13 @@ func (q *proposalQueue) enqueue(p *proposal) {
 	p.command.Origin.Sequence = q.mu.sequence
 	p.waits, p.term = true, 0
 	q.mu.pending[q.mu.sequence] = p
+	if !p.turn.Waits() {
+		q.makePackable(p)
+	}
+}
+
+// makePackable appends p to the list from which take gets it. The caller holds the lock.
+func (q *proposalQueue) makePackable(p *proposal) {
 	q.mu.count++
 	q.mu.waitingBytes += len(p.command.Payload)
 	if isPriority(&p.command) {
@@ -153,11 +186,11 @@ func (q *proposalQueue) enqueue(p *proposal) {
 
 // dequeue records that p no longer waits. The caller holds the lock.
 func (q *proposalQueue) dequeue(p *proposal) {
-	if p.waits {
-		p.waits = false
+	if p.waits && !p.turn.Waits() {
 		q.mu.count--
 		q.mu.waitingBytes -= len(p.command.Payload)
 	}
+	p.waits = false
 }
 
 // take moves waiting proposals into batch and binds them to term. It takes at least one, and
@@ -207,11 +240,13 @@ func (q *proposalQueue) takeFrom(batch []*proposal, maxBytes int, term ident.Ter
 	return batch
 }
 
-// waiting returns the number of waiting proposals, and the bytes of all undecided ones.
+// waiting returns the number of waiting proposals, and the bytes of all undecided ones. Like inFlight, it leaves
+// out the writes that have not had their turn.
 func (q *proposalQueue) waiting() (count, bytes int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.mu.count, q.mu.bytes
+	_, heldBytes := q.mu.turns.Waiting()
+	return q.mu.count, q.mu.bytes - heldBytes
 }
 
 // inFlight returns the number and the bytes of the proposals that are bound to a term, and the number of those that
@@ -219,7 +254,8 @@ func (q *proposalQueue) waiting() (count, bytes int) {
 func (q *proposalQueue) inFlight() (count, bytes, waiting int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return len(q.mu.pending) - q.mu.count, q.mu.bytes - q.mu.waitingBytes, q.mu.count
+	held, heldBytes := q.mu.turns.Waiting()
+	return len(q.mu.pending) - q.mu.count - held, q.mu.bytes - q.mu.waitingBytes - heldBytes, q.mu.count
 }
 
 // hasRenewals reports whether a renewal of leases is undecided.
@@ -240,11 +276,17 @@ func (q *proposalQueue) pending() int {
 // already decided. The caller holds the lock.
 func (q *proposalQueue) remove(sequence uint64) *proposal {
 	p := q.mu.pending[sequence]
-	if p == nil {
-		return nil
+	if p != nil {
+		q.forget(p)
 	}
-	delete(q.mu.pending, sequence)
+	return p
+}
+
+// forget takes an undecided proposal out of the queue. The caller holds the lock.
+func (q *proposalQueue) forget(p *proposal) {
+	delete(q.mu.pending, p.command.Origin.Sequence)
 	q.dequeue(p)
+	q.mu.turns.Remove(&p.turn)
 	if p.command.Kind == command.KindLeaseRenew {
 		q.mu.renewals--
 	}
@@ -252,7 +294,6 @@ func (q *proposalQueue) remove(sequence uint64) *proposal {
 	if q.mu.bytes < 0 || q.mu.waitingBytes < 0 || q.mu.count < 0 { // passing the numbers allocates
 		invariant.Check(false, "the proposal queue counts %d bytes, %d of %d waiting", q.mu.bytes, q.mu.waitingBytes, q.mu.count)
 	}
-	return p
 }
 
 // failAll returns err to the callers of proposals that were removed from the queue.
@@ -296,11 +337,19 @@ func (q *proposalQueue) deliver(replies []machine.Reply) {
 	var few [64]*proposal
 	ready := few[:0]
 	q.mu.Lock()
+	now, committed := q.now(), time.Duration(q.committedBy.Load())
 	for i := range replies {
-		if p := q.remove(replies[i].Origin.Sequence); p != nil {
-			p.reply = replies[i]
-			ready = append(ready, p)
+		p := q.mu.pending[replies[i].Origin.Sequence]
+		if p == nil {
+			continue
 		}
+		if p.command.Demand != nil {
+			q.mu.turns.Applied(&p.turn, time.Duration(replies[i].Took), committed, now)
+			q.mu.lastReply = now
+		}
+		q.forget(p)
+		p.reply = replies[i]
+		ready = append(ready, p)
 	}
 	q.mu.Unlock()
 	for _, p := range ready {
@@ -314,6 +363,7 @@ func (q *proposalQueue) deliver(replies []machine.Reply) {
 func (q *proposalQueue) retryBeforeTerm(term ident.Term) (again int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+	q.mu.turns.LeaderChanged()
 	var sequences []uint64
 	for sequence, p := range q.mu.pending {
 		if !p.waits && p.term < term {
@@ -419,7 +469,11 @@ func (q *proposalQueue) wait(ctx context.Context, p *proposal) (machine.Reply, e
 	case <-ctx.Done():
 		q.mu.Lock()
 		left := !p.detached && q.mu.pending[p.command.Origin.Sequence] == p
-		if left {
+		if left && !p.waits && p.command.Demand != nil {
+			// The write is on its way through the log, so it counts as backlog until it is applied. Otherwise a client
+			// that gives up and tries again could fill the log.
+			p.caller = goneCaller{}
+		} else if left {
 			q.remove(p.command.Origin.Sequence)
 			p.detached = true
 		}

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"holdfast/internal/lib/ident"
@@ -83,6 +84,12 @@ func (n *Node) enqueue(c command.Command, caller Caller) (*proposal, error) {
 	if n.Corrupt() && !isInternal(&c) {
 		return nil, ErrCorrupt
 	}
+	if d := c.Demand; d != nil && d.Growth > 0 {
+		if err := n.CheckSpace(d.Growth); err != nil {
+			n.reportLimited(refusedForSpace, c.User, d)
+			return nil, err
+		}
+	}
 	if len(c.Payload) > int(n.Settings.MaxRequestBytes) && !isPriority(&c) { // the limit is for commands of clients
 		return nil, ErrRequestTooLarge
 	}
@@ -93,6 +100,9 @@ func (n *Node) enqueue(c command.Command, caller Caller) (*proposal, error) {
 	p.deadline = p.started + n.requestTimeout()
 	first, err := n.queue.add(p)
 	if err != nil {
+		if errors.Is(err, ErrTooManyRequests) {
+			n.reportLimited(refusedForMemory, c.User, c.Demand)
+		}
 		n.queue.recycle(p)
 		return nil, err
 	}

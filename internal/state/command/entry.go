@@ -105,6 +105,8 @@ type Command struct {
 	// while authentication is off, and ByMember for commands that a member proposes on its own.
 	AuthRevision uint64
 	Payload      []byte // the encoded request
+	// Demand is set for a client's write at the member that proposes it. It is nil in a decoded command.
+	Demand *Demand
 }
 
 // Entry is the content of one Raft entry: all commands that were waiting when the proposer packed it.

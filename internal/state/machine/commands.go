@@ -30,6 +30,10 @@ func (p *Pending) execute(c *command.Command) error {
 	}
 	keysBefore, bytesBefore := w.Live()
 	eventsBefore := len(w.Changes().Events)
+	var began int64
+	if proposedHere {
+		began = p.stopwatch(c.Kind)
+	}
 	refused, err := p.dispatch(c)
 	if err != nil {
 		return err
@@ -49,6 +53,7 @@ func (p *Pending) execute(c *command.Command) error {
 		reply := Reply{Origin: c.Origin, Revision: w.Revision(), Body: r.body, Err: refused}
 		keys, bytes := w.Live()
 		reply.AddedKeys, reply.AddedBytes = keys-keysBefore, bytes-bytesBefore
+		reply.Took = p.stopwatch(c.Kind) - began
 		if refused == nil {
 			reply.Err = r.responseErr
 		}
@@ -58,6 +63,14 @@ func (p *Pending) execute(c *command.Command) error {
 		p.replies = append(p.replies, reply)
 	}
 	return nil
+}
+
+// stopwatch reads Local.Stopwatch for the kinds of commands that may scan keys. It returns 0 for the others.
+func (p *Pending) stopwatch(k command.Kind) int64 {
+	if p.local.Stopwatch == nil || k != command.KindTxn && k != command.KindDelete {
+		return 0
+	}
+	return p.local.Stopwatch()
 }
 
 // dispatch executes a command by its kind. It calls BeginCommand of the key writer and leaves EndCommand to the caller.

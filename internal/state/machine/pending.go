@@ -30,6 +30,8 @@ type Local struct {
 	PrevKV bool
 	// Progress is called after every few hundred keys of a large command. It may be nil.
 	Progress func()
+	// Stopwatch returns a count of nanoseconds. It only sets Reply.Took, and never affects the state. It may be nil.
+	Stopwatch func() int64
 }
 
 // Entry is one committed entry of the Raft log.
@@ -50,6 +52,8 @@ type Reply struct {
 	Gaps []Gap
 	// By how much the command has changed the number and the size of the live keys.
 	AddedKeys, AddedBytes int64
+	// Took is the time that a transaction or a deletion took by Local.Stopwatch. It is 0 for other commands.
+	Took int64
 
 	held mvcc.Answer
 }

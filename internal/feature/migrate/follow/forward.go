@@ -79,6 +79,11 @@ func (f *Front) Propose(ctx context.Context, c command.Command) (machine.Reply, 
 func (f *Front) forwardOrPropose(ctx context.Context, c command.Command) (machine.Reply, error) {
 	ctx, cancel := context.WithTimeout(ctx, source.RequestTimeout)
 	defer cancel()
+	if d := c.Demand; d != nil && d.Growth > 0 { // this cluster has to copy the write
+		if err := f.CheckSpace(d.Growth); err != nil {
+			return machine.Reply{}, err
+		}
+	}
 	if err := f.awaitSourceOpen(ctx); err != nil {
 		return machine.Reply{}, err
 	}

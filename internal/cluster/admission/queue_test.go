@@ -1,0 +1,201 @@
+package admission
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"holdfast/internal/state/command"
+)
+
+const ms = time.Millisecond
+
+// client keeps a number of equal writes pending at a member.
+type client struct {
+	member      int
+	demand      command.Demand
+	size        int
+	cost        time.Duration // of the applier
+	concurrency int
+	pause       time.Duration // between the beginnings of two writes
+	reconnects  bool          // for each write
+
+	pending int
+	next    time.Duration
+	worked  time.Duration // of the applier
+	longest time.Duration // of a write, after the warm-up
+}
+
+type write struct {
+	Ticket[*write]
+	client        *client
+	sent, applied time.Duration
+}
+
+const warmUp, runTime = 2 * time.Second, 12 * time.Second
+
+// simulate runs a model of a cluster: three queues, a log that commits after a round trip, and one applier.
+func simulate(roundTrip time.Duration, clients ...*client) {
+	queues := []*Queue[*write]{NewQueue[*write](), NewQueue[*write](), NewQueue[*write]()}
+	var log []*write
+	var now, applierFree time.Duration
+	var connections uint64
+	appendToLog := func(w *write) {
+		applierFree = max(applierFree, now+roundTrip) + w.client.cost
+		w.applied, log = applierFree, append(log, w)
+	}
+	for ; now < runTime; now += ms {
+		for ; len(log) > 0 && log[0].applied <= now; log = log[1:] {
+			w, c := log[0], log[0].client
+			queues[c.member].Applied(&w.Ticket, c.cost, w.admitted+roundTrip, now)
+			queues[c.member].Remove(&w.Ticket)
+			c.pending--
+			if now > warmUp {
+				c.worked, c.longest = c.worked+c.cost, max(c.longest, now-max(w.sent, warmUp))
+			}
+		}
+		for _, c := range clients {
+			for ; c.pending < c.concurrency && now >= c.next; c.pending++ {
+				if c.demand.Connection == 0 || c.reconnects {
+					connections++
+					c.demand.Connection = connections
+				}
+				w := &write{client: c, sent: now}
+				w.Owner, c.next = w, now+c.pause
+				if queues[c.member].Add(&w.Ticket, &c.demand, c.size, now) {
+					appendToLog(w)
+				}
+			}
+		}
+		for _, q := range queues {
+			q.Tick(now)
+			for t := q.Next(now); t != nil; t = q.Next(now) {
+				appendToLog(t.Owner)
+			}
+		}
+	}
+}
+
+var scan = command.Demand{Scans: true}
+
+var floods = map[string]client{
+	"large puts":      {size: 1e6, cost: 5 * ms, concurrency: 200},
+	"small puts":      {size: 16_000, cost: ms / 10, concurrency: 20_000},
+	"scans":           {demand: scan, cost: 30 * ms, concurrency: 64},
+	"lock waiters":    {demand: scan, cost: ms, concurrency: 5000},
+	"new connections": {demand: scan, cost: 30 * ms, concurrency: 500, reconnects: true},
+}
+
+// A1 to A3: light clients of every kind wait little, whether one member is flooded or all.
+func TestFloodDelaysItsSender(t *testing.T) {
+	for name, flood := range floods {
+		for _, members := range []int{1, 3} {
+			light := []*client{
+				{size: 100, cost: ms / 100, concurrency: 100, pause: 50 * ms},
+				{size: 100_000, cost: ms / 2, concurrency: 100, pause: 500 * ms},
+				{demand: scan, cost: ms / 10, concurrency: 100, pause: 500 * ms},
+			}
+			all := slices.Clone(light)
+			for flood.member = range members {
+				all = append(all, new(flood))
+			}
+			simulate(2*ms, all...)
+			for i, c := range light {
+				if c.demand.Scans && flood.reconnects {
+					continue // until some of its scans are timed, it looks like one of the herd
+				}
+				if c.worked == 0 || c.longest > 250*ms {
+					t.Errorf("%s at %d members: light client %d waited %v, for work of %v",
+						name, members, i, c.longest, c.worked)
+				}
+			}
+		}
+	}
+}
+
+// A client that is alone keeps the applier busy, also over slow links.
+func TestAloneGetsEverything(t *testing.T) {
+	for name, flood := range floods {
+		for _, roundTrip := range []time.Duration{ms, 200 * ms} {
+			c := flood
+			simulate(roundTrip, &c)
+			if c.worked < (runTime-warmUp)*95/100 {
+				t.Errorf("%s, round trip %v: the applier worked %v of %v", name, roundTrip, c.worked, runTime-warmUp)
+			}
+		}
+	}
+}
+
+// A3: two floods get equal work, whatever their sizes and numbers of calls.
+func TestFloodsShareEqually(t *testing.T) {
+	a, b := floods["large puts"], floods["lock waiters"]
+	simulate(2*ms, &a, &b)
+	if (a.worked - b.worked).Abs() > a.worked/10 {
+		t.Errorf("they got %v and %v", a.worked, b.worked)
+	}
+}
+
+// A1, A3 and A4 hold for random operations, and nothing is left when all writes have ended.
+func TestRandomOperations(t *testing.T) {
+	for seed := range uint64(20) {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) { randomOperations(t, rand.New(rand.NewPCG(seed, 0))) })
+	}
+}
+
+func randomOperations(t *testing.T, r *rand.Rand) {
+	q := NewQueue[int]()
+	var tickets []*Ticket[int]
+	var now time.Duration
+	lastOf := map[*flow[int]]int{}
+	checkAdmitted := func(x *Ticket[int]) {
+		if l := x.flow.lane; l.unfinished-x.charged >= l.window || x.Owner < lastOf[x.flow] {
+			t.Fatalf("write %d follows %d, with %v of %v unfinished", x.Owner, lastOf[x.flow], l.unfinished, l.window)
+		}
+		lastOf[x.flow] = x.Owner
+	}
+	for step := range 2000 {
+		now += time.Duration(r.IntN(10)) * ms
+		q.Tick(now)
+		if i := r.IntN(2*len(tickets) + 5); i < len(tickets) {
+			if !tickets[i].Waits() && r.IntN(4) > 0 {
+				q.Applied(tickets[i], time.Duration(r.IntN(20))*ms, now, now)
+			}
+			q.Remove(tickets[i])
+			tickets = slices.Delete(tickets, i, i+1)
+		} else {
+			x, d := &Ticket[int]{Owner: step}, &command.Demand{Connection: r.Uint64N(6), Scans: r.IntN(3) == 0}
+			if victim := q.Victim(d, 1); victim != nil && !victim.Waits() {
+				t.Fatal("the victim may be in the log")
+			}
+			if tickets = append(tickets, x); q.Add(x, d, 1<<r.IntN(22), now) {
+				checkAdmitted(x)
+			}
+		}
+		for x := q.Next(now); x != nil; x = q.Next(now) {
+			checkAdmitted(x)
+		}
+		count, bytes := q.Waiting()
+		for _, x := range tickets {
+			if x.Waits() && !x.flow.lane.hasRoom() {
+				count, bytes = count-1, bytes-x.size
+			}
+		}
+		if count != 0 || bytes != 0 {
+			t.Fatalf("%d writes of %d bytes are miscounted, or wait although there is room", count, bytes)
+		}
+	}
+	for _, x := range tickets {
+		q.Remove(x)
+	}
+	for range 64 {
+		now += halfLife
+		q.Tick(now)
+	}
+	for _, l := range []*lane[int]{&q.small, &q.costly} {
+		if l.unfinished != 0 || len(l.flows)+len(l.turns) != 0 || q.Heaviest() != nil {
+			t.Errorf("left: %+v", l)
+		}
+	}
+}
