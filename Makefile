@@ -128,7 +128,7 @@ coverage: ## the statement coverage of the product over test and integration, wi
 	@scripts/coverage.sh
 
 overload: ## a light client at three members, while other clients overload them
-	cd bench && CARELESS=full go test -count=1 -v -timeout 1h -run TestCarefulClient .
+	cd bench && CARELESS=full go test -count=1 -v -timeout 1h -run 'TestCarefulClient|TestFloods' .
 
 low-memory: ## a member with 512 MiB under large lists and requests, with its peaks
 	MEMORY_LISTS=1 go test -count=1 -v -timeout 1h -run TestSmallMemory ./test/e2e

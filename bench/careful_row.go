@@ -9,9 +9,19 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
 
-// careful measures the longest wait of a careful client beside each careless load. The row fails if the
-// client of Holdfast gets an error or loses its lease. For etcd that leaves the mark open.
+// careful measures how one client delays others: with careless requests, and with floods of writes.
 func careful(ctx context.Context, t *trial) ([]figure, error) {
+	figures, err := longestWaits(ctx, t)
+	if err != nil {
+		return nil, err
+	}
+	more, err := besideFloods(ctx, t)
+	return append(figures, more...), err
+}
+
+// longestWaits measures the longest wait of a careful client beside each careless load. The row fails if the
+// client of Holdfast gets an error or loses its lease. For etcd that leaves the mark open.
+func longestWaits(ctx context.Context, t *trial) ([]figure, error) {
 	v, err := t.filled(ctx, 0)
 	if err != nil {
 		return nil, err

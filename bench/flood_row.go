@@ -1,0 +1,158 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"os"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+)
+
+// A light client begins a put at every lightStep, whether or not the last one is answered.
+const (
+	lightStep    = 50 * time.Millisecond
+	lightTimeout = 5 * time.Second
+)
+
+// floodResult is what a flood has done to a light client.
+type floodResult struct {
+	waits    []time.Duration // of its puts
+	failure  error           // the first one of a put
+	after    time.Duration   // of a put right after the exit of the flood, at most lightTimeout
+	accepted int64           // calls of the flood that have succeeded
+}
+
+// besideFloods measures a light client beside each flood, with one member and with three. It fails if the light client
+// of Holdfast gets an error. For etcd, a failed put counts with the time until its failure.
+func besideFloods(ctx context.Context, t *trial) (figures []figure, err error) {
+	for _, members := range []int{1, clusterSize} {
+		for _, f := range t.scale.Careless.floods(members) {
+			scene := f.scene(members)
+			r, err := t.besideFlood(ctx, f, members)
+			if t.system.ours {
+				err = cmp.Or(err, r.failure)
+			}
+			if err != nil {
+				return nil, fmt.Errorf("beside %s: %w", scene, err)
+			}
+			figures = append(figures,
+				figure{metric: "p99 beside " + scene, unit: "ms", value: milliseconds(percentile(r.waits, 0.99))},
+				figure{metric: "put after " + scene, unit: "ms", value: milliseconds(r.after)})
+		}
+	}
+	return figures, nil
+}
+
+// scene returns the name of the flood in the figures.
+func (f flood) scene(members int) string { return fmt.Sprintf("%s, cluster of %d", f.name, members) }
+
+// floods returns the scenes for a cluster. Each starts its own, so a scale for tests runs few of them.
+func (s carelessScale) floods(members int) []flood {
+	if s.Keys < scannedKeys && members > 1 {
+		return floods[:1]
+	}
+	return floods
+}
+
+// besideFlood runs one scene on a new cluster, because a server may need minutes to recover from a flood.
+func (t *trial) besideFlood(ctx context.Context, f flood, members int) (r floodResult, err error) {
+	scene := *t
+	if scene.dir, err = os.MkdirTemp(t.dir, "flood"); err != nil {
+		return r, err
+	}
+	defer os.RemoveAll(scene.dir)
+	c, err := scene.startMembers(ctx, members)
+	if err != nil {
+		return r, err
+	}
+	defer c.kill()
+	light, err := c.members[0].dial()
+	if err != nil {
+		return r, err
+	}
+	defer light.Close()
+	if f.scans {
+		filler := carelessClient{conn: light}
+		filler.Keys = t.scale.Careless.shrunk(scannedKeys)
+		if err := filler.fillMany(ctx); err != nil {
+			return r, err
+		}
+	}
+	if _, err := lightPut(ctx, light); err != nil {
+		return r, err
+	}
+	stop, err := f.start(ctx, c.members, t.scale.Careless)
+	if err != nil {
+		return r, err
+	}
+	r.waits, r.failure = lightPuts(ctx, light, t.scale.Careless.Lasting)
+	r.accepted = stop()
+	r.after, err = lightPut(ctx, light)
+	r.failure = cmp.Or(r.failure, err)
+	return r, nil
+}
+
+// shrunk returns a size of a flood at this scale. Only scales for tests have fewer than scannedKeys keys.
+func (s carelessScale) shrunk(full int) int { return max(1, full*min(s.Keys, scannedKeys)/scannedKeys) }
+
+// start spreads the flood over all members, as clientv3 does. stop ends it like the exit of its process.
+func (f flood) start(ctx context.Context, members []*server, s carelessScale) (stop func() int64, err error) {
+	ctx, cancel := context.WithCancel(ctx)
+	var conns []*grpc.ClientConn
+	var running sync.WaitGroup
+	var accepted atomic.Int64
+	stop = func() int64 {
+		for _, conn := range conns {
+			conn.Close()
+		}
+		cancel()
+		running.Wait()
+		return accepted.Load()
+	}
+	for i := range s.shrunk(f.connections) * len(members) {
+		conn, err := members[i%len(members)].dial()
+		if err != nil {
+			stop()
+			return nil, err
+		}
+		conns = append(conns, conn)
+	}
+	for caller := range s.shrunk(f.callers) {
+		running.Go(func() {
+			for ctx.Err() == nil {
+				if f.call(ctx, conns[caller%len(conns)], caller) == nil {
+					accepted.Add(1)
+				} else {
+					time.Sleep(20 * time.Millisecond)
+				}
+			}
+		})
+	}
+	return stop, nil
+}
+
+func lightPuts(ctx context.Context, conn *grpc.ClientConn, lasting time.Duration) ([]time.Duration, error) {
+	waits := make([]time.Duration, lasting/lightStep)
+	failures := make([]error, len(waits))
+	var running sync.WaitGroup
+	for i := range waits {
+		running.Go(func() { waits[i], failures[i] = lightPut(ctx, conn) })
+		time.Sleep(lightStep)
+	}
+	running.Wait()
+	return waits, cmp.Or(failures...)
+}
+
+func lightPut(ctx context.Context, conn *grpc.ClientConn) (time.Duration, error) {
+	ctx, cancel := context.WithTimeout(ctx, lightTimeout)
+	defer cancel()
+	began := time.Now()
+	_, err := pb.NewKVClient(conn).Put(ctx, &pb.PutRequest{Key: []byte("/light"), Value: []byte("v")})
+	return time.Since(began), err
+}
