@@ -91,6 +91,10 @@ kube-storage: ## Kubernetes' own storage tests against Holdfast: APISERVERS ("v0
 apiserver: ## a real kube-apiserver and kubeadm of KUBERNETES_VERSION (v1.37.3), which it builds, as root
 	@scripts/apiserver.sh
 
+kube-nospace: ## a real kube-apiserver at the quota and on a full disk, as root
+	@scripts/kubernetes.sh
+	cd test/kube && KUBE_NOSPACE=1 go test -count=1 -v -timeout 20m -run TestNoSpace .
+
 kube-load: ## KUBE_SECONDS (60) of load from two apiservers; KUBE_PEER=etcd for comparison
 	cd test/kube && KUBE_SECONDS=$${KUBE_SECONDS:-60} go test -count=1 -v -timeout 4h ./...
 

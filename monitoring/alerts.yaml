@@ -228,6 +228,13 @@ groups:
         annotations:
           runbook_url: docs/operations/alerts.md#holdfasttlsfilesunusable
           summary: '{{ $labels.instance }} would not start again, because a TLS file is missing or invalid; its log names the file.'
+      - alert: holdfastSpaceRunningOut
+        expr: holdfast_space_left_seconds{job=~".*(etcd|holdfast).*"} < 86400
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          runbook_url: docs/operations/alerts.md#holdfastspacerunningout
+          summary: 'The {{ $labels.limit }} of {{ $labels.instance }} is full in about {{ $value | humanizeDuration }}; "holdfast status" names the prefix that grows.'
       - alert: holdfastNoSpace
         expr: etcd_debugging_server_alarms{job=~".*(etcd|holdfast).*",alarm_type="NOSPACE"} == 1
         labels: {severity: critical}

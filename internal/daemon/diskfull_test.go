@@ -67,18 +67,21 @@ func isSync(op errorfs.Op) bool {
 	return op.Kind == errorfs.OpFileSync || op.Kind == errorfs.OpFileSyncData || op.Kind == errorfs.OpFileSyncTo
 }
 
+// notSmall is a value that adds too much to be accepted for a new key when space has run out.
+var notSmall = strings.Repeat("x", 1100)
+
 // holdsWhatIsSafe checks that a member without disk space refuses writes that need some, with
 // etcd's error, and still accepts reads, deletions and compactions.
 func holdsWhatIsSafe(t *testing.T, c *clientv3.Client) {
 	t.Helper()
 	ctx := within(t)
-	if _, err := c.Put(ctx, "more", "x"); !errors.Is(err, rpctypes.ErrNoSpace) {
+	if _, err := c.Put(ctx, "more", notSmall); !errors.Is(err, rpctypes.ErrNoSpace) {
 		t.Errorf("a put without room: %v", err)
 	}
 	if err := rpctypes.ErrGRPCNoSpace.Error(); !strings.Contains(err, "etcdserver: mvcc: database space exceeded") {
 		t.Errorf("the refusal reads %q", err)
 	}
-	put := clientv3.OpPut("more", "x")
+	put := clientv3.OpPut("more", notSmall)
 	if _, err := c.Txn(ctx).Then(clientv3.OpTxn(nil, []clientv3.Op{put}, nil)).Commit(); !errors.Is(err, rpctypes.ErrNoSpace) {
 		t.Errorf("a transaction with a put somewhere, without room: %v", err)
 	}
@@ -126,7 +129,7 @@ func testDiskFull(t *testing.T) {
 func untilRefused(t *testing.T, c *clientv3.Client) {
 	t.Helper()
 	waitFor(t, "a put to be refused", func() bool {
-		_, err := c.Put(within(t), "there/x", strings.Repeat("x", 1000))
+		_, err := c.Put(within(t), fmt.Sprint("there/", rand.Int()), notSmall)
 		if err != nil && !errors.Is(err, rpctypes.ErrNoSpace) {
 			t.Fatalf("put: %v", err)
 		}
@@ -137,7 +140,7 @@ func untilRefused(t *testing.T, c *clientv3.Client) {
 func untilAccepted(t *testing.T, c *clientv3.Client) {
 	t.Helper()
 	waitFor(t, "puts to be accepted again", func() bool {
-		_, err := c.Put(within(t), "there again", "x")
+		_, err := c.Put(within(t), fmt.Sprint("there again/", rand.Int()), notSmall)
 		if err != nil && !errors.Is(err, rpctypes.ErrNoSpace) {
 			t.Fatalf("put: %v", err)
 		}
@@ -175,6 +178,9 @@ func testDiskFullForTheLog(t *testing.T) {
 			break
 		}
 		time.Sleep(200 * time.Millisecond) // until the log is idle
+	}
+	if _, err := c.Put(within(t), "there", "y"); !errors.Is(err, rpctypes.ErrNoSpace) {
+		t.Errorf("a small write, although the log cannot grow: %v", err)
 	}
 	holdsWhatIsSafe(t, c)
 	disk.on.Store(false)

@@ -25,7 +25,8 @@ const (
 
 type OverviewRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	OnlyListed    bool                   `protobuf:"varint,1,opt,name=only_listed,json=onlyListed,proto3" json:"only_listed,omitempty"` // the response has only the field listed, and no other member is asked
+	OnlyListed    bool                   `protobuf:"varint,1,opt,name=only_listed,json=onlyListed,proto3" json:"only_listed,omitempty"`  // the response has only the field listed, and no other member is asked
+	OnlyGrowth    bool                   `protobuf:"varint,30,opt,name=only_growth,json=onlyGrowth,proto3" json:"only_growth,omitempty"` // the response has only live_growth and stored_growth
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -63,6 +64,13 @@ func (*OverviewRequest) Descriptor() ([]byte, []int) {
 func (x *OverviewRequest) GetOnlyListed() bool {
 	if x != nil {
 		return x.OnlyListed
+	}
+	return false
+}
+
+func (x *OverviewRequest) GetOnlyGrowth() bool {
+	if x != nil {
+		return x.OnlyGrowth
 	}
 	return false
 }
@@ -138,6 +146,8 @@ type OverviewResponse struct {
 	Listed             []uint64               `protobuf:"varint,20,rep,packed,name=listed,proto3" json:"listed,omitempty"`                      // with only_listed: the ids of the members that its --peers has
 	// The newest incidents of the last 24 hours, only for the role root. GetWithoutQuorum omits those about clients.
 	Incidents     *EventsResponse `protobuf:"bytes,40,opt,name=incidents,proto3" json:"incidents,omitempty"`
+	LiveGrowth    *KeyGrowth      `protobuf:"bytes,30,opt,name=live_growth,json=liveGrowth,proto3" json:"live_growth,omitempty"`       // with only_growth: by the latest versions, which the quota counts
+	StoredGrowth  *KeyGrowth      `protobuf:"bytes,31,opt,name=stored_growth,json=storedGrowth,proto3" json:"stored_growth,omitempty"` // with only_growth: by all versions, which fill the disk
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -284,6 +294,73 @@ func (x *OverviewResponse) GetIncidents() *EventsResponse {
 	return nil
 }
 
+func (x *OverviewResponse) GetLiveGrowth() *KeyGrowth {
+	if x != nil {
+		return x.LiveGrowth
+	}
+	return nil
+}
+
+func (x *OverviewResponse) GetStoredGrowth() *KeyGrowth {
+	if x != nil {
+		return x.StoredGrowth
+	}
+	return nil
+}
+
+// KeyGrowth is the prefix or key that has grown most in the last hour, or since the last compaction.
+type KeyGrowth struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          []byte                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Bytes         int64                  `protobuf:"varint,2,opt,name=bytes,proto3" json:"bytes,omitempty"` // estimated from a sample
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KeyGrowth) Reset() {
+	*x = KeyGrowth{}
+	mi := &file_internal_holdfastpb_overview_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KeyGrowth) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KeyGrowth) ProtoMessage() {}
+
+func (x *KeyGrowth) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_holdfastpb_overview_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KeyGrowth.ProtoReflect.Descriptor instead.
+func (*KeyGrowth) Descriptor() ([]byte, []int) {
+	return file_internal_holdfastpb_overview_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *KeyGrowth) GetName() []byte {
+	if x != nil {
+		return x.Name
+	}
+	return nil
+}
+
+func (x *KeyGrowth) GetBytes() int64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
 type OverviewAlarm struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Member        uint64                 `protobuf:"varint,1,opt,name=member,proto3" json:"member,omitempty"`
@@ -294,7 +371,7 @@ type OverviewAlarm struct {
 
 func (x *OverviewAlarm) Reset() {
 	*x = OverviewAlarm{}
-	mi := &file_internal_holdfastpb_overview_proto_msgTypes[3]
+	mi := &file_internal_holdfastpb_overview_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -306,7 +383,7 @@ func (x *OverviewAlarm) String() string {
 func (*OverviewAlarm) ProtoMessage() {}
 
 func (x *OverviewAlarm) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_holdfastpb_overview_proto_msgTypes[3]
+	mi := &file_internal_holdfastpb_overview_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -319,7 +396,7 @@ func (x *OverviewAlarm) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OverviewAlarm.ProtoReflect.Descriptor instead.
 func (*OverviewAlarm) Descriptor() ([]byte, []int) {
-	return file_internal_holdfastpb_overview_proto_rawDescGZIP(), []int{3}
+	return file_internal_holdfastpb_overview_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *OverviewAlarm) GetMember() uint64 {
@@ -356,7 +433,7 @@ type MemberReport struct {
 
 func (x *MemberReport) Reset() {
 	*x = MemberReport{}
-	mi := &file_internal_holdfastpb_overview_proto_msgTypes[4]
+	mi := &file_internal_holdfastpb_overview_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -368,7 +445,7 @@ func (x *MemberReport) String() string {
 func (*MemberReport) ProtoMessage() {}
 
 func (x *MemberReport) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_holdfastpb_overview_proto_msgTypes[4]
+	mi := &file_internal_holdfastpb_overview_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -381,7 +458,7 @@ func (x *MemberReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberReport.ProtoReflect.Descriptor instead.
 func (*MemberReport) Descriptor() ([]byte, []int) {
-	return file_internal_holdfastpb_overview_proto_rawDescGZIP(), []int{4}
+	return file_internal_holdfastpb_overview_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *MemberReport) GetMember() *Member {
@@ -472,7 +549,7 @@ type MemberDetails struct {
 
 func (x *MemberDetails) Reset() {
 	*x = MemberDetails{}
-	mi := &file_internal_holdfastpb_overview_proto_msgTypes[5]
+	mi := &file_internal_holdfastpb_overview_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -484,7 +561,7 @@ func (x *MemberDetails) String() string {
 func (*MemberDetails) ProtoMessage() {}
 
 func (x *MemberDetails) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_holdfastpb_overview_proto_msgTypes[5]
+	mi := &file_internal_holdfastpb_overview_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -497,7 +574,7 @@ func (x *MemberDetails) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberDetails.ProtoReflect.Descriptor instead.
 func (*MemberDetails) Descriptor() ([]byte, []int) {
-	return file_internal_holdfastpb_overview_proto_rawDescGZIP(), []int{5}
+	return file_internal_holdfastpb_overview_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *MemberDetails) GetLastIndex() uint64 {
@@ -581,7 +658,7 @@ type MemberCertificate struct {
 
 func (x *MemberCertificate) Reset() {
 	*x = MemberCertificate{}
-	mi := &file_internal_holdfastpb_overview_proto_msgTypes[6]
+	mi := &file_internal_holdfastpb_overview_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -593,7 +670,7 @@ func (x *MemberCertificate) String() string {
 func (*MemberCertificate) ProtoMessage() {}
 
 func (x *MemberCertificate) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_holdfastpb_overview_proto_msgTypes[6]
+	mi := &file_internal_holdfastpb_overview_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -606,7 +683,7 @@ func (x *MemberCertificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberCertificate.ProtoReflect.Descriptor instead.
 func (*MemberCertificate) Descriptor() ([]byte, []int) {
-	return file_internal_holdfastpb_overview_proto_rawDescGZIP(), []int{6}
+	return file_internal_holdfastpb_overview_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *MemberCertificate) GetPeer() bool {
@@ -650,7 +727,7 @@ type MemberKeys struct {
 
 func (x *MemberKeys) Reset() {
 	*x = MemberKeys{}
-	mi := &file_internal_holdfastpb_overview_proto_msgTypes[7]
+	mi := &file_internal_holdfastpb_overview_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -662,7 +739,7 @@ func (x *MemberKeys) String() string {
 func (*MemberKeys) ProtoMessage() {}
 
 func (x *MemberKeys) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_holdfastpb_overview_proto_msgTypes[7]
+	mi := &file_internal_holdfastpb_overview_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -675,7 +752,7 @@ func (x *MemberKeys) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberKeys.ProtoReflect.Descriptor instead.
 func (*MemberKeys) Descriptor() ([]byte, []int) {
-	return file_internal_holdfastpb_overview_proto_rawDescGZIP(), []int{7}
+	return file_internal_holdfastpb_overview_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *MemberKeys) GetGiven() bool {
@@ -763,7 +840,7 @@ type ArchiveKeysRequest struct {
 
 func (x *ArchiveKeysRequest) Reset() {
 	*x = ArchiveKeysRequest{}
-	mi := &file_internal_holdfastpb_overview_proto_msgTypes[8]
+	mi := &file_internal_holdfastpb_overview_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -775,7 +852,7 @@ func (x *ArchiveKeysRequest) String() string {
 func (*ArchiveKeysRequest) ProtoMessage() {}
 
 func (x *ArchiveKeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_holdfastpb_overview_proto_msgTypes[8]
+	mi := &file_internal_holdfastpb_overview_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -788,7 +865,7 @@ func (x *ArchiveKeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ArchiveKeysRequest.ProtoReflect.Descriptor instead.
 func (*ArchiveKeysRequest) Descriptor() ([]byte, []int) {
-	return file_internal_holdfastpb_overview_proto_rawDescGZIP(), []int{8}
+	return file_internal_holdfastpb_overview_proto_rawDescGZIP(), []int{9}
 }
 
 type ArchiveKeysResponse struct {
@@ -800,7 +877,7 @@ type ArchiveKeysResponse struct {
 
 func (x *ArchiveKeysResponse) Reset() {
 	*x = ArchiveKeysResponse{}
-	mi := &file_internal_holdfastpb_overview_proto_msgTypes[9]
+	mi := &file_internal_holdfastpb_overview_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -812,7 +889,7 @@ func (x *ArchiveKeysResponse) String() string {
 func (*ArchiveKeysResponse) ProtoMessage() {}
 
 func (x *ArchiveKeysResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_holdfastpb_overview_proto_msgTypes[9]
+	mi := &file_internal_holdfastpb_overview_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -825,7 +902,7 @@ func (x *ArchiveKeysResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ArchiveKeysResponse.ProtoReflect.Descriptor instead.
 func (*ArchiveKeysResponse) Descriptor() ([]byte, []int) {
-	return file_internal_holdfastpb_overview_proto_rawDescGZIP(), []int{9}
+	return file_internal_holdfastpb_overview_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ArchiveKeysResponse) GetLines() []*LineKeys {
@@ -848,7 +925,7 @@ type LineKeys struct {
 
 func (x *LineKeys) Reset() {
 	*x = LineKeys{}
-	mi := &file_internal_holdfastpb_overview_proto_msgTypes[10]
+	mi := &file_internal_holdfastpb_overview_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -860,7 +937,7 @@ func (x *LineKeys) String() string {
 func (*LineKeys) ProtoMessage() {}
 
 func (x *LineKeys) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_holdfastpb_overview_proto_msgTypes[10]
+	mi := &file_internal_holdfastpb_overview_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -873,7 +950,7 @@ func (x *LineKeys) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LineKeys.ProtoReflect.Descriptor instead.
 func (*LineKeys) Descriptor() ([]byte, []int) {
-	return file_internal_holdfastpb_overview_proto_rawDescGZIP(), []int{10}
+	return file_internal_holdfastpb_overview_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *LineKeys) GetFolder() string {
@@ -915,13 +992,15 @@ var File_internal_holdfastpb_overview_proto protoreflect.FileDescriptor
 
 const file_internal_holdfastpb_overview_proto_rawDesc = "" +
 	"\n" +
-	"\"internal/holdfastpb/overview.proto\x12\vholdfast.v1\x1a internal/holdfastpb/browse.proto\x1a!internal/holdfastpb/cluster.proto\"2\n" +
+	"\"internal/holdfastpb/overview.proto\x12\vholdfast.v1\x1a internal/holdfastpb/browse.proto\x1a!internal/holdfastpb/cluster.proto\"S\n" +
 	"\x0fOverviewRequest\x12\x1f\n" +
 	"\vonly_listed\x18\x01 \x01(\bR\n" +
-	"onlyListed\"I\n" +
+	"onlyListed\x12\x1f\n" +
+	"\vonly_growth\x18\x1e \x01(\bR\n" +
+	"onlyGrowth\"I\n" +
 	"\x17OverviewPasswordRequest\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12\x1a\n" +
-	"\bpassword\x18\x02 \x01(\tR\bpassword\"\x93\x05\n" +
+	"\bpassword\x18\x02 \x01(\tR\bpassword\"\x89\x06\n" +
 	"\x10OverviewResponse\x123\n" +
 	"\x06header\x18\x01 \x01(\v2\x1b.holdfast.v1.ResponseHeaderR\x06header\x123\n" +
 	"\amembers\x18\x02 \x03(\v2\x19.holdfast.v1.MemberReportR\amembers\x122\n" +
@@ -940,7 +1019,13 @@ const file_internal_holdfastpb_overview_proto_rawDesc = "" +
 	"\ffollow_state\x18\r \x01(\tR\vfollowState\x12\x1b\n" +
 	"\tpeer_list\x18\x0e \x01(\bR\bpeerList\x12\x16\n" +
 	"\x06listed\x18\x14 \x03(\x04R\x06listed\x129\n" +
-	"\tincidents\x18( \x01(\v2\x1b.holdfast.v1.EventsResponseR\tincidents\";\n" +
+	"\tincidents\x18( \x01(\v2\x1b.holdfast.v1.EventsResponseR\tincidents\x127\n" +
+	"\vlive_growth\x18\x1e \x01(\v2\x16.holdfast.v1.KeyGrowthR\n" +
+	"liveGrowth\x12;\n" +
+	"\rstored_growth\x18\x1f \x01(\v2\x16.holdfast.v1.KeyGrowthR\fstoredGrowth\"5\n" +
+	"\tKeyGrowth\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\fR\x04name\x12\x14\n" +
+	"\x05bytes\x18\x02 \x01(\x03R\x05bytes\";\n" +
 	"\rOverviewAlarm\x12\x16\n" +
 	"\x06member\x18\x01 \x01(\x04R\x06member\x12\x12\n" +
 	"\x04type\x18\x02 \x01(\x05R\x04type\"\xd0\x02\n" +
@@ -1017,44 +1102,47 @@ func file_internal_holdfastpb_overview_proto_rawDescGZIP() []byte {
 	return file_internal_holdfastpb_overview_proto_rawDescData
 }
 
-var file_internal_holdfastpb_overview_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
+var file_internal_holdfastpb_overview_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
 var file_internal_holdfastpb_overview_proto_goTypes = []any{
 	(*OverviewRequest)(nil),         // 0: holdfast.v1.OverviewRequest
 	(*OverviewPasswordRequest)(nil), // 1: holdfast.v1.OverviewPasswordRequest
 	(*OverviewResponse)(nil),        // 2: holdfast.v1.OverviewResponse
-	(*OverviewAlarm)(nil),           // 3: holdfast.v1.OverviewAlarm
-	(*MemberReport)(nil),            // 4: holdfast.v1.MemberReport
-	(*MemberDetails)(nil),           // 5: holdfast.v1.MemberDetails
-	(*MemberCertificate)(nil),       // 6: holdfast.v1.MemberCertificate
-	(*MemberKeys)(nil),              // 7: holdfast.v1.MemberKeys
-	(*ArchiveKeysRequest)(nil),      // 8: holdfast.v1.ArchiveKeysRequest
-	(*ArchiveKeysResponse)(nil),     // 9: holdfast.v1.ArchiveKeysResponse
-	(*LineKeys)(nil),                // 10: holdfast.v1.LineKeys
-	(*ResponseHeader)(nil),          // 11: holdfast.v1.ResponseHeader
-	(*EventsResponse)(nil),          // 12: holdfast.v1.EventsResponse
-	(*Member)(nil),                  // 13: holdfast.v1.Member
+	(*KeyGrowth)(nil),               // 3: holdfast.v1.KeyGrowth
+	(*OverviewAlarm)(nil),           // 4: holdfast.v1.OverviewAlarm
+	(*MemberReport)(nil),            // 5: holdfast.v1.MemberReport
+	(*MemberDetails)(nil),           // 6: holdfast.v1.MemberDetails
+	(*MemberCertificate)(nil),       // 7: holdfast.v1.MemberCertificate
+	(*MemberKeys)(nil),              // 8: holdfast.v1.MemberKeys
+	(*ArchiveKeysRequest)(nil),      // 9: holdfast.v1.ArchiveKeysRequest
+	(*ArchiveKeysResponse)(nil),     // 10: holdfast.v1.ArchiveKeysResponse
+	(*LineKeys)(nil),                // 11: holdfast.v1.LineKeys
+	(*ResponseHeader)(nil),          // 12: holdfast.v1.ResponseHeader
+	(*EventsResponse)(nil),          // 13: holdfast.v1.EventsResponse
+	(*Member)(nil),                  // 14: holdfast.v1.Member
 }
 var file_internal_holdfastpb_overview_proto_depIdxs = []int32{
-	11, // 0: holdfast.v1.OverviewResponse.header:type_name -> holdfast.v1.ResponseHeader
-	4,  // 1: holdfast.v1.OverviewResponse.members:type_name -> holdfast.v1.MemberReport
-	3,  // 2: holdfast.v1.OverviewResponse.alarms:type_name -> holdfast.v1.OverviewAlarm
-	12, // 3: holdfast.v1.OverviewResponse.incidents:type_name -> holdfast.v1.EventsResponse
-	13, // 4: holdfast.v1.MemberReport.member:type_name -> holdfast.v1.Member
-	5,  // 5: holdfast.v1.MemberReport.details:type_name -> holdfast.v1.MemberDetails
-	6,  // 6: holdfast.v1.MemberDetails.certificates:type_name -> holdfast.v1.MemberCertificate
-	7,  // 7: holdfast.v1.MemberDetails.keys:type_name -> holdfast.v1.MemberKeys
-	10, // 8: holdfast.v1.ArchiveKeysResponse.lines:type_name -> holdfast.v1.LineKeys
-	0,  // 9: holdfast.v1.Overview.Get:input_type -> holdfast.v1.OverviewRequest
-	1,  // 10: holdfast.v1.Overview.GetWithoutQuorum:input_type -> holdfast.v1.OverviewPasswordRequest
-	8,  // 11: holdfast.v1.Overview.ArchiveKeys:input_type -> holdfast.v1.ArchiveKeysRequest
-	2,  // 12: holdfast.v1.Overview.Get:output_type -> holdfast.v1.OverviewResponse
-	2,  // 13: holdfast.v1.Overview.GetWithoutQuorum:output_type -> holdfast.v1.OverviewResponse
-	9,  // 14: holdfast.v1.Overview.ArchiveKeys:output_type -> holdfast.v1.ArchiveKeysResponse
-	12, // [12:15] is the sub-list for method output_type
-	9,  // [9:12] is the sub-list for method input_type
-	9,  // [9:9] is the sub-list for extension type_name
-	9,  // [9:9] is the sub-list for extension extendee
-	0,  // [0:9] is the sub-list for field type_name
+	12, // 0: holdfast.v1.OverviewResponse.header:type_name -> holdfast.v1.ResponseHeader
+	5,  // 1: holdfast.v1.OverviewResponse.members:type_name -> holdfast.v1.MemberReport
+	4,  // 2: holdfast.v1.OverviewResponse.alarms:type_name -> holdfast.v1.OverviewAlarm
+	13, // 3: holdfast.v1.OverviewResponse.incidents:type_name -> holdfast.v1.EventsResponse
+	3,  // 4: holdfast.v1.OverviewResponse.live_growth:type_name -> holdfast.v1.KeyGrowth
+	3,  // 5: holdfast.v1.OverviewResponse.stored_growth:type_name -> holdfast.v1.KeyGrowth
+	14, // 6: holdfast.v1.MemberReport.member:type_name -> holdfast.v1.Member
+	6,  // 7: holdfast.v1.MemberReport.details:type_name -> holdfast.v1.MemberDetails
+	7,  // 8: holdfast.v1.MemberDetails.certificates:type_name -> holdfast.v1.MemberCertificate
+	8,  // 9: holdfast.v1.MemberDetails.keys:type_name -> holdfast.v1.MemberKeys
+	11, // 10: holdfast.v1.ArchiveKeysResponse.lines:type_name -> holdfast.v1.LineKeys
+	0,  // 11: holdfast.v1.Overview.Get:input_type -> holdfast.v1.OverviewRequest
+	1,  // 12: holdfast.v1.Overview.GetWithoutQuorum:input_type -> holdfast.v1.OverviewPasswordRequest
+	9,  // 13: holdfast.v1.Overview.ArchiveKeys:input_type -> holdfast.v1.ArchiveKeysRequest
+	2,  // 14: holdfast.v1.Overview.Get:output_type -> holdfast.v1.OverviewResponse
+	2,  // 15: holdfast.v1.Overview.GetWithoutQuorum:output_type -> holdfast.v1.OverviewResponse
+	10, // 16: holdfast.v1.Overview.ArchiveKeys:output_type -> holdfast.v1.ArchiveKeysResponse
+	14, // [14:17] is the sub-list for method output_type
+	11, // [11:14] is the sub-list for method input_type
+	11, // [11:11] is the sub-list for extension type_name
+	11, // [11:11] is the sub-list for extension extendee
+	0,  // [0:11] is the sub-list for field type_name
 }
 
 func init() { file_internal_holdfastpb_overview_proto_init() }
@@ -1070,7 +1158,7 @@ func file_internal_holdfastpb_overview_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_internal_holdfastpb_overview_proto_rawDesc), len(file_internal_holdfastpb_overview_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   11,
+			NumMessages:   12,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

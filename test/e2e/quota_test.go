@@ -15,7 +15,7 @@ import (
 )
 
 // TestGoesOnOverQuota checks that above the quota, writes that need space are refused for all
-// clients. Reads, deletions, compactions and revocations must still work.
+// clients. Reads, deletions, compactions, grants and revocations must still work.
 func TestGoesOnOverQuota(t *testing.T) {
 	t.Parallel()
 	c := settings()
@@ -37,10 +37,11 @@ func TestGoesOnOverQuota(t *testing.T) {
 		}
 		last = r.Header.Revision
 	}
-	if _, err := other.Txn(within(t)).Then(clientv3.OpPut("a", "b")).Commit(); err != rpctypes.ErrNoSpace {
+	notSmall := strings.Repeat("x", 2000)
+	if _, err := other.Txn(within(t)).Then(clientv3.OpPut("a", notSmall)).Commit(); err != rpctypes.ErrNoSpace {
 		t.Errorf("a put in a transaction: %v", err)
 	}
-	if _, err := other.Grant(within(t), 10); err != rpctypes.ErrNoSpace {
+	if _, err := other.Grant(within(t), 10); err != nil {
 		t.Errorf("a grant: %v", err)
 	}
 	waitFor(t, "the alarm", func() bool {
@@ -75,7 +76,7 @@ func TestGoesOnOverQuota(t *testing.T) {
 		if _, err := other.AlarmDisarm(within(t), &clientv3.AlarmMember{}); err != nil {
 			t.Error(err)
 		}
-		_, err := other.Put(within(t), "a", "b")
+		_, err := other.Put(within(t), "a", notSmall)
 		return err == nil
 	})
 }
@@ -96,8 +97,8 @@ func TestQuotaCountsTheRequest(t *testing.T) {
 	if _, err := kv.Put(within(t), "second", large); err != rpctypes.ErrNoSpace {
 		t.Errorf("1.5 MiB with half a MiB left: %v", err)
 	}
-	if _, err := kv.Put(within(t), "small", "x"); err != rpctypes.ErrNoSpace {
-		t.Errorf("anything after that, as in etcd: %v", err)
+	if _, err := kv.Put(within(t), "smaller", large[:2000]); err != rpctypes.ErrNoSpace {
+		t.Errorf("a put that would fit, after that, as in etcd: %v", err)
 	}
 	if r, err := kv.AlarmList(within(t)); err != nil || len(r.Alarms) != 1 {
 		t.Errorf("right after a refusal the alarms are %v, %v", r, err)

@@ -30,7 +30,7 @@ resources:
 `
 
 // startKubeAPIServer starts a real kube-apiserver on endpoint, and returns a function that runs kubectl against it.
-func startKubeAPIServer(t *testing.T, endpoint string) (kubectl func(args ...string) ([]byte, error)) {
+func startKubeAPIServer(t *testing.T, endpoint string, flags ...string) (kubectl func(...string) ([]byte, error)) {
 	t.Helper()
 	t.Setenv("PATH", cmp.Or(os.Getenv("KUBERNETES"), must(filepath.Abs("../../bin/kubernetes/bin")))+":"+os.Getenv("PATH"))
 	for _, program := range []string{"kube-apiserver", "kubectl"} {
@@ -52,7 +52,7 @@ func startKubeAPIServer(t *testing.T, endpoint string) (kubectl func(args ...str
 		"--bind-address=127.0.0.1", "--secure-port="+port, "--advertise-address=127.0.0.1", "--endpoint-reconciler-type=none",
 		"--service-cluster-ip-range=10.1.0.0/16", "--disable-admission-plugins=ServiceAccount", "--encryption-provider-config=encryption",
 		"--authorization-mode=RBAC", "--service-account-issuer=test", "--service-account-key-file=accounts.key", "--service-account-signing-key-file=accounts.key")
-	server.Dir = dir
+	server.Dir, server.Args = dir, append(server.Args, flags...)
 	t.Cleanup(must(launch.StartLogged(server, dir+"/log")).Kill)
 	kubectl = func(args ...string) ([]byte, error) {
 		c := exec.Command("kubectl", append([]string{"--kubeconfig=" + os.DevNull, "--cache-dir=" + dir + "/cache", "--server=https://" + address,

@@ -12,7 +12,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
 
-// TestNoSpace checks both sides at their quota: they must refuse the same writes, raise the alarm,
+// TestNoSpace checks both sides at their quota: they must refuse the same large writes, raise the alarm,
 // and accept reads and deletions. The number of writes up to the quota depends on the store, so
 // each side is filled separately.
 func TestNoSpace(t *testing.T) {
@@ -29,10 +29,11 @@ func TestNoSpace(t *testing.T) {
 			t.Fatalf("%s took 100 MiB into a quota of 16 MiB", s.Name())
 		}
 	}
+	large := strings.Repeat("x", 2000)
 	run := &Run{Left: left, Right: right, Services: []Service{{Name: "quota", Corners: []Corner{{"no space", steps(
-		grant(1, longTTLSeconds), grant(0, 0), grant(1, maxTTLSeconds+1), revoke(1), keepAlive(1), timeToLive(1, true),
-		put("a", "small"), put("", "the quota is looked at first"),
-		then(putOp("a", "1")), then(rangeOp("a", "")), then(deleteOp("a", "")), then(),
+		revoke(1), keepAlive(1), timeToLive(1, true),
+		put("a", large), put("", "the quota is looked at first"),
+		then(putOp("a", large)), then(rangeOp("a", "")), then(deleteOp("a", "")), then(),
 		Operation{Method: alarmMethod, Request: &pb.AlarmRequest{}},
 		Operation{Method: alarmMethod, Request: &pb.AlarmRequest{Alarm: pb.AlarmType_NOSPACE}},
 		Operation{Method: alarmMethod, Request: &pb.AlarmRequest{Alarm: pb.AlarmType_CORRUPT}},
@@ -49,6 +50,12 @@ func TestNoSpace(t *testing.T) {
 		}
 	}
 	refused := noSpace.outcome()
+	// Small writes differ on purpose, as docs/compat.md says. They come last, because the states differ afterwards.
+	for _, o := range []Operation{grant(1, longTTLSeconds), put("a", "small"), then(putOp("a", "1"))} {
+		if etcd, ours := Do(left.Conn(), o), Do(right.Conn(), o); etcd.Outcome() != refused || ours.Status.Err() != nil {
+			t.Errorf("%v: etcd answers %v, and Holdfast %v", o.Request, etcd.Status, ours.Status)
+		}
+	}
 	if n := run.Outcomes["KV.Put"][refused]; n[0] == 0 || n[1] == 0 {
 		t.Errorf("%q was not seen on both sides: %v", refused, n)
 	}

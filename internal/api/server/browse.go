@@ -32,7 +32,8 @@ type browseServer struct {
 // registerBrowse adds the service to s.
 func registerBrowse(s *Server) {
 	slots := listener.NewLimiter("searches and counts of keys", "wait for some to finish, or cancel them", maxBrowses)
-	s.register(&holdfastpb.Browse_ServiceDesc, &browseServer{s: s, slots: slots}, rules{
+	s.browser = &browseServer{s: s, slots: slots}
+	s.register(&holdfastpb.Browse_ServiceDesc, s.browser, rules{
 		"Level":   {policy: access.AnyUser, learner: true, state: true, about: "the request for a level of the key tree"},
 		"Search":  {policy: access.AnyUser, learner: true, state: true, about: "the search"},
 		"Largest": {policy: access.AnyUser, learner: true, state: true, about: "the request for the largest keys"},

@@ -27,6 +27,9 @@ func (o *overviewServer) Get(ctx context.Context, r *holdfastpb.OverviewRequest)
 	if r.OnlyListed && o.s.o.Listed != nil {
 		return &holdfastpb.OverviewResponse{Listed: o.s.o.Listed()}, nil
 	}
+	if r.OnlyGrowth {
+		return o.s.browser.growth(ctx)
+	}
 	_, notRoot := o.s.Access.IdentifyFor(ctx, access.Admin)
 	return o.overview(ctx, notRoot == nil)
 }

@@ -158,6 +158,7 @@ type Server struct {
 	streamVersions clientVersions
 	streams        *listener.Limiter // limits streaming calls
 	backups        *listener.Limiter
+	browser        *browseServer
 	grpcHealth     *grpcHealth
 	health         *healthChecks
 	stopping       chan struct{} // closed when streams that would not end by themselves have to end

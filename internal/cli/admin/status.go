@@ -179,6 +179,9 @@ func writeMembers(out io.Writer, s *doctor.Summary) {
 	_ = w.Flush() // the caller writes to memory
 }
 
+// canWait reports whether a finding is left out during an outage. The prefix that grows may be its cause.
+func canWait(f doctor.Finding) bool { return f.Severity == doctor.Warning && f.ID != "growing-prefix" }
+
 // otherFindings returns the findings that neither the first line of "status" nor its table of members shows,
 // one for each ID and at most maxOtherFindings. A last line counts the rest. If the cluster is degraded or
 // unavailable, warnings are only counted.
@@ -189,7 +192,7 @@ func otherFindings(s *doctor.Summary) (lines []string) {
 		inTable := len(s.Facts) > 0 && (f.ID == "member-silent" || f.ID == "no-leader")
 		switch {
 		case inTable || strings.Contains(s.Verdict.Sentence, f.Sentence):
-		case slices.Contains(listed, f.ID) || len(listed) == maxOtherFindings || broken && f.Severity == doctor.Warning:
+		case slices.Contains(listed, f.ID) || len(listed) == maxOtherFindings || broken && canWait(f):
 			hidden++
 		default:
 			listed, lines = append(listed, f.ID), append(lines, f.Sentence)

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"holdfast/internal/cluster/admission"
 	"holdfast/internal/lib/ident"
 )
 
@@ -16,7 +17,10 @@ type Facts struct {
 	Full      bool // its disk is down to the reserve
 	Spent     bool // it is Full, and has taken all the entries that it has room for
 	Ample     bool // its disk has so much room that the cluster can do without a member that is Full
-	Peers     []Peer
+
+	Offer admission.Offer // is only passed on to the other members
+
+	Peers []Peer
 
 	Term            ident.Term
 	Leader          ident.MemberID // 0 when unknown
@@ -82,6 +86,7 @@ type Monitor struct {
 
 	reportAt time.Duration // when the next report is due
 	reported Fault
+	offered  bool // Offer.Open of the last report
 }
 
 // peer is what the Monitor knows about another member.
@@ -257,15 +262,17 @@ func (m *Monitor) lags() bool {
 }
 
 // Report returns this member's encoded health report and the peers to send it to. It returns nil unless the reporting
-// interval has passed or the fault has changed. The caller calls it after each Update.
+// interval has passed or the fault or Offer.Open has changed. The caller calls it after each Update.
 func (m *Monitor) Report() (payload []byte, to []ident.MemberID) {
-	if m.now < m.reportAt && m.found == m.reported || len(m.peers) == 0 {
+	unchanged := m.found == m.reported && m.facts.Offer.Open == m.offered
+	if m.now < m.reportAt && unchanged || len(m.peers) == 0 {
 		return nil, nil
 	}
 	m.reportAt, m.reported = m.now+reportInterval-m.tick/2, m.found
 	f := &m.facts
 	r := report{summary: summary{Fault: m.found, Standing: m.standing(m.works), Accepts: !f.Starting && !f.Untrusted && !m.state.TurnsAway,
 		Pauses: uint8(len(m.pauses)), Term: f.Term, Leader: f.Leader, Applied: f.Applied, Waiting: m.waiting()}}
+	r.offer, m.offered = f.Offer, f.Offer.Open
 	r.extension = extension{m.ownPatience, f.Ample, f.Time}
 	if m.Withdraws() && f.Leader == m.self {
 		r.Leader = 0 // see Resigned

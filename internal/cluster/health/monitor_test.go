@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"holdfast/internal/cluster/admission"
 	"holdfast/internal/lib/ident"
 )
 
@@ -286,17 +287,20 @@ func TestReportFormat(t *testing.T) {
 	const golden = "010302010001" + "0000000000000007" + "0000000000000001" + "0000000000000100" + "000000003b9aca00" +
 		"0000000000000002" + "0000000000000005" + "0000000000000006"
 	const extended = "0000000000000009" + "01" + "0000000000000004" + "0000000000000008"
+	const offer = "01" + "0000000000000004" + "0000000000000003" + "0000000000000002" + "0000000000000001"
 	want := report{summary{Fault: CutOff, Standing: led, Accepts: true, Term: 7, Leader: 1, Applied: 256, Waiting: time.Second}, []link{{2, 5, 6}},
-		extension{9, true, 4}, []uint64{8}}
+		extension{9, true, 4}, []uint64{8},
+		admission.Offer{Open: true, Quota: admission.Room{Size: 4, Left: 3}, Disk: admission.Room{Size: 2, Left: 1}}}
 	b := want.encode()
-	if hex.EncodeToString(b) != golden+extended {
+	if hex.EncodeToString(b) != golden+extended+offer {
 		t.Errorf("the format has changed: %x", b)
 	}
 	if got, err := decodeReport(append(b, "a later field"...)); err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("decoded: %+v, %v", got, err)
 	}
 	for n := range b {
-		if _, err := decodeReport(b[:n]); (err == nil) != (n == len(golden)/2) { // there the reports of the first release end
+		older := n == len(golden)/2 || n == len(golden+extended)/2 // there the reports of older releases end
+		if _, err := decodeReport(b[:n]); (err == nil) != older {
 			t.Errorf("%d of %d bytes: %v", n, len(b), err)
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"holdfast/internal/cluster/admission"
 	"holdfast/internal/lib/ident"
 )
 
@@ -16,7 +17,8 @@ type report struct {
 	summary
 	links []link
 	extension
-	sent []uint64 // for each link, Peer.Sent
+	sent  []uint64        // for each link, Peer.Sent
+	offer admission.Offer // zero in the reports of releases up to 0.4.0
 }
 
 // extension is zero in the reports of releases that end them after the links.
@@ -68,6 +70,7 @@ func (r *report) encode() []byte {
 	b, _ = binary.Append(b, binary.BigEndian, links)
 	b, _ = binary.Append(b, binary.BigEndian, &r.extension)
 	b, _ = binary.Append(b, binary.BigEndian, r.sent[:len(links)])
+	b, _ = binary.Append(b, binary.BigEndian, &r.offer)
 	return b
 }
 
@@ -82,6 +85,9 @@ func decodeReport(b []byte) (r report, err error) {
 	}
 	r.links, r.sent = make([]link, r.Links), make([]uint64, r.Links)
 	if !read(r.links) || rest.Len() > 0 && !(read(&r.extension) && read(r.sent)) {
+		return report{}, errReport
+	}
+	if rest.Len() > 0 && !read(&r.offer) {
 		return report{}, errReport
 	}
 	r.Waiting = min(max(r.Waiting, 0), maxWaiting)

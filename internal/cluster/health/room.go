@@ -1,6 +1,9 @@
 package health
 
-import "holdfast/internal/lib/ident"
+import (
+	"holdfast/internal/cluster/admission"
+	"holdfast/internal/lib/ident"
+)
 
 // hasRoom reports whether a peer is live, keeps up with this member, and has ample room on its disk. It overlooks a
 // short silence, because the alarm that would follow fails the writes of all clients. If only this member has lost its link to
@@ -29,4 +32,13 @@ func (m *Monitor) FaultOf(id ident.MemberID) Fault {
 		return p.report.Fault
 	}
 	return None
+}
+
+// OfferOf returns what another member has last offered under the alarm NOSPACE, and whether that report is current.
+func (m *Monitor) OfferOf(id ident.MemberID) (offer admission.Offer, current bool) {
+	p := m.peer(id)
+	if p == nil {
+		return admission.Offer{}, false
+	}
+	return p.report.offer, m.reportedWithin(p, m.patience)
 }

@@ -43,7 +43,7 @@ func (r *SpaceAlarm) AlarmDue() (command.Command, bool) {
 	own := machine.Alarm{Member: n.Identity.Member, Type: command.AlarmNoSpace}
 	raised := slices.Contains(n.Alarms(), own)
 	diskFull, overQuota := n.Space.Lacks()
-	switch belowQuota := n.Space.Quota == 0 || n.Applied().LiveBytes <= n.Space.Quota/8*7; {
+	switch belowQuota := !n.Space.NearQuota(); {
 	case (diskFull || overQuota) && n.Trust.Level() >= node.Wrong:
 		// The log of this member grows until it is repaired. The others have space, so that is no
 		// reason for them to refuse writes.

@@ -105,6 +105,7 @@ func (a *applier) run() error {
 					n.BeforeApply()
 				}
 				a.readAhead(work)
+				n.Space.countSmallWrites(work)
 				local.PrevKV = n.hub.WantsPrevKV()
 				err := n.Replica.ApplyWork(work, local, deliver)
 				n.Writers.End()
@@ -140,6 +141,7 @@ func (a *applier) notifyChanges() {
 	n := a.node
 	if alarms := n.Replica.Machine().Alarms(); !sameSlice(alarms, a.alarms) {
 		a.alarms = alarms
+		n.Space.noteAlarms()
 		n.Observer.Alarms(alarms)
 		n.stateChanged.notify()
 	}

@@ -21,6 +21,7 @@ type monitor struct {
 	node      *Node
 	current   atomic.Pointer[publishedHealth]
 	questions chan health.Handover // from the loop to askSuccessors
+	wake      chan struct{}        // holds a token when the facts have changed and the others should know at once
 
 	reported healthEvents // only run uses it
 
@@ -41,6 +42,7 @@ type publishedHealth struct {
 
 func (m *monitor) init(n *Node) {
 	m.node, m.questions = n, make(chan health.Handover, 1)
+	m.wake = make(chan struct{}, 1)
 	m.current.Store(&publishedHealth{changed: make(chan struct{})})
 	m.mu.health = health.NewMonitor(n.Identity.Member, n.Settings.HeartbeatInterval, n.Settings.ElectionTimeout)
 	m.mu.succession = health.NewSuccession(m.mu.health, n.Settings.ElectionTimeout, n.Logger)
@@ -80,6 +82,7 @@ func (m *monitor) run() {
 		case <-n.stop:
 			return
 		case <-changed:
+		case <-m.wake:
 		case <-ticker.C():
 		}
 	}
@@ -127,6 +130,7 @@ func (m *monitor) facts() health.Facts {
 	f := health.Facts{Starting: !closed(n.ready), Untrusted: n.Corrupt() || n.Damaged(), Term: s.Term, Leader: s.Leader, Commit: s.Index, Applied: s.Applied,
 		Written: n.writer.written.Load(), Queued: n.writer.queued.Load(), Ticked: time.Duration(n.lastTick.Load())}
 	f.Full, f.Spent, f.Ample = n.Space.low.Load(), n.Space.spent(), n.Space.ample()
+	f.Offer = n.Space.ownOffer()
 	f.Steps = n.applier.steps.Load() + n.current.Load().DB.StallProgress()
 	if lead := n.leading.Load(); lead != nil && lead.term == s.Term {
 		f.Time = lead.elapsed(n.now())

@@ -231,6 +231,7 @@ func New(c Config) *Node {
 	publishStatus(n, n.Replica.State())
 	n.queue.corrupt, n.queue.now, n.queue.limited = n.Corrupt, n.now, n.reportLimited
 	n.Trust.mu.corrupt = make(chan struct{})
+	n.Space.noteAlarms()
 	n.Observer.Begin(n)
 	metric.Collect(c.Registerer, func(r metric.Report) { report(n, r) })
 	return n

@@ -58,6 +58,11 @@ func (l *loopState) hasQuorum(connected func(ident.MemberID) bool) bool {
 // others its outcome is unknown: the timeouts, ErrStopped, the error of ctx, and ErrCorrupt, because the member may
 // discover a wrong state while the command is on its way.
 func (n *Node) Propose(ctx context.Context, c command.Command) (machine.Reply, error) {
+	if n.Space.lacksSpaceFor(&c) {
+		if err := n.Space.allow(&c); err != nil {
+			return machine.Reply{}, err
+		}
+	}
 	p, err := n.enqueue(c, nil)
 	if err != nil {
 		return machine.Reply{}, err
@@ -73,7 +78,23 @@ func (n *Node) Propose(ctx context.Context, c command.Command) (machine.Reply, e
 // ProposeAsync is Propose for a client's command whose caller does not block. It calls
 // caller.OnResult, possibly before it returns.
 func (n *Node) ProposeAsync(caller Caller, c command.Command) {
+	if n.Space.lacksSpaceFor(&c) {
+		go n.proposeWithinAllowance(caller, c) // it reads the store, and the caller must not block
+		return
+	}
 	if _, err := n.enqueue(c, caller); err != nil {
+		caller.OnResult(machine.Reply{}, err, false)
+	}
+}
+
+// proposeWithinAllowance is ProposeAsync for a write for which there is no space.
+func (n *Node) proposeWithinAllowance(caller Caller, c command.Command) {
+	defer n.Recover("allowance")
+	err := n.Space.allow(&c)
+	if err == nil {
+		_, err = n.enqueue(c, caller)
+	}
+	if err != nil {
 		caller.OnResult(machine.Reply{}, err, false)
 	}
 }
@@ -83,12 +104,6 @@ func (n *Node) ProposeAsync(caller Caller, c command.Command) {
 func (n *Node) enqueue(c command.Command, caller Caller) (*proposal, error) {
 	if n.Corrupt() && !isInternal(&c) {
 		return nil, ErrCorrupt
-	}
-	if d := c.Demand; d != nil && d.Growth > 0 {
-		if err := n.CheckSpace(d.Growth); err != nil {
-			n.reportLimited(refusedForSpace, c.User, d)
-			return nil, err
-		}
 	}
 	if len(c.Payload) > int(n.Settings.MaxRequestBytes) && !isPriority(&c) { // the limit is for commands of clients
 		return nil, ErrRequestTooLarge

@@ -20,7 +20,7 @@ import (
 //
 // A member without space refuses such commands at once and raises NOSPACE. When the entry of the
 // alarm is applied, the alarm is listed and every member refuses. If only its disk is full and a majority has ample
-// room, it stops taking entries instead; see withhold.go.
+// room, it stops taking entries instead; see withhold.go. Small writes go on for a while; see allowance.go.
 type Space struct {
 	node  *Node
 	Quota int64 // of live keys and values; a command that would reach it is refused; 0 means no quota
@@ -30,11 +30,15 @@ type Space struct {
 	exceeded   atomic.Bool
 	free       atomic.Uint64         // free bytes at the last check
 	spareBytes atomic.Int64          // free bytes above twice the limit at the last check; very large without a limit
-	allowance  atomic.Int64          // bytes of entries that the member may still take; see spent
+	entryBytes atomic.Int64          // bytes of entries that the member may still take; see spent
 	storeBytes atomic.Uint64         // size of the store; while room is ample, it is measured only after a flush
 	wanted     chan struct{}         // holds a token when the flusher must check at once
 	logged     bool                  // the value of low that was last logged; belongs to the flusher
 	spareError atomic.Pointer[error] // why the next log segment could not be created; nil if it exists
+	noInodes   atomic.Bool
+
+	small                       smallWrites
+	diskForecast, quotaForecast spaceForecast
 }
 
 // reservedInodes is to the number of files what Config.MinFreeBytes is to their size.
@@ -54,7 +58,7 @@ func (s *Space) setSpareError(err error) {
 		return
 	}
 	s.spareError.Store(new(err))
-	s.allowance.Store(0)
+	s.entryBytes.Store(0)
 	s.low.Store(true)
 	s.node.AlarmCheck.Trigger()
 }
@@ -67,12 +71,14 @@ func (s *Space) check() {
 	s.spareBytes.Store(math.MaxInt64)
 	var free uint64
 	if n.MinFreeBytes > 0 {
-		if directory.LacksInodes(n.FS, n.Settings.DataDir, reservedInodes) {
+		s.noInodes.Store(directory.LacksInodes(n.FS, n.Settings.DataDir, reservedInodes))
+		if s.noInodes.Load() {
 			short, cause = true, &errNoInodes
 		}
 		if usage, err := directory.Usage(n.FS, n.Settings.DataDir); err == nil {
 			free = usage.AvailBytes
 			s.free.Store(free)
+			s.diskForecast.observe(n, "disk", int64(free)-int64(n.MinFreeBytes))
 			// Once short, the disk needs an eighth more than the limit, so that the state does not flap.
 			want := n.MinFreeBytes
 			if s.low.Load() {
@@ -82,41 +88,58 @@ func (s *Space) check() {
 			s.spareBytes.Store(int64(free) - 2*int64(n.MinFreeBytes))
 		}
 	}
-	if most := catchUpSlack + int64(free/8); !short || most < s.allowance.Load() {
-		s.allowance.Store(most)
+	if most := catchUpSlack + int64(free/8); !short || most < s.entryBytes.Load() {
+		s.entryBytes.Store(most)
 	}
+	if s.Quota > 0 {
+		s.quotaForecast.observe(n, "quota", s.Quota-n.applied.Load().LiveBytes)
+	}
+	s.measureDisk(short, free) // before low is set, so that no write finds a full disk without a bound
 	if s.low.Swap(short) != short || s.logged != short {
-		n.AlarmCheck.Trigger()
+		s.announce()
 	}
+	s.noteAlarms()
 	if s.logged != short {
 		s.logged = short
 		n.flusher.logSpaceChange(short, free, n.MinFreeBytes, cause)
 	}
 }
 
-// CheckSpace returns ErrNoSpace if a command that may add this many bytes to the store must be refused, and nil
-// otherwise. The caller asks before it proposes such a command. It is refused if this member has no space, if a NOSPACE
-// alarm is raised for any member, or if the live data and the command together reach the quota.
+// CheckSpace returns ErrNoSpace if there is no space for a command that may add this many bytes to the store. Propose
+// asks for the writes of clients, and may still let a small one go on. Other proposers ask by themselves.
 //
 // The quota counts live keys and values, so deletes lower it at once. It is checked before the
-// proposal, so commands that are under way at that moment can exceed it by their size. As in etcd,
-// a command that the quota refuses raises the alarm, and then even small commands are refused.
+// proposal, so commands that are under way at that moment can exceed it by their size.
 func (n *Node) CheckSpace(bytes int64) error {
-	switch state, _ := n.Health(); {
-	case n.Space.alarmed():
+	s := &n.Space
+	if s.alarmed() {
 		return ErrNoSpace
-	case n.Space.full(), n.Space.low.Load() && state.TurnsAway:
-	case n.Space.exceeds(bytes):
-		if !n.Space.exceeded.Swap(true) {
-			n.Logger.Warn("a request does not fit into the quota (--quota-backend-bytes); writes that grow the store are refused from now on",
-				zap.Int64("quota-bytes", n.Space.Quota), zap.Int64("live-bytes", n.applied.Load().LiveBytes), zap.Int64("request-bytes", bytes))
-		}
-	default:
-		return nil
 	}
-	n.AlarmCheck.Trigger()
-	return ErrNoSpace
+	if s.full() || s.turnsAway() {
+		s.announce()
+		return ErrNoSpace
+	}
+	if s.exceeds(bytes) {
+		// As in etcd, one request that does not fit raises the alarm, although smaller ones would fit.
+		if !s.exceeded.Swap(true) {
+			n.Logger.Warn("a request does not fit into the quota (--quota-backend-bytes); "+
+				"writes that grow the store are refused from now on", zap.Int64("quota-bytes", s.Quota),
+				zap.Int64("live-bytes", n.applied.Load().LiveBytes), zap.Int64("request-bytes", bytes))
+		}
+		s.announce()
+		return ErrNoSpace
+	}
+	return nil
 }
+
+// turnsAway reports whether the disk is full and the member wants its clients to use other members.
+func (s *Space) turnsAway() bool {
+	state, _ := s.node.Health()
+	return s.low.Load() && state.TurnsAway
+}
+
+// NearQuota reports whether the live data is within an eighth of the quota. An alarm does not clear itself meanwhile.
+func (s *Space) NearQuota() bool { return s.Quota > 0 && s.node.applied.Load().LiveBytes > s.Quota/8*7 }
 
 // NoSpaceReason tells why this member has no space and which setting decides that. It is empty if there
 // is space and this member's own alarm is not raised. The text is separate from ErrNoSpace, which
@@ -129,7 +152,7 @@ func (n *Node) NoSpaceReason() string {
 		return fmt.Sprintf("no room: %d bytes are free on the disk of the data directory, and --min-free-bytes keeps %d free", free, n.MinFreeBytes)
 	case n.Space.low.Load():
 		return "no room: the next segment of the log cannot be made on the disk of the data directory, or of --wal-dir"
-	case n.Space.full(), n.Space.Quota > 0 && slices.Contains(n.Replica.Machine().Alarms(), machine.Alarm{Member: n.Identity.Member, Type: command.AlarmNoSpace}):
+	case n.Space.full(), n.Space.Quota > 0 && n.Space.ownAlarm():
 		return fmt.Sprintf("no room: the live data has %d bytes, and --quota-backend-bytes allows %d, including this request",
 			n.applied.Load().LiveBytes, n.Space.Quota)
 	}
@@ -152,7 +175,10 @@ func (s *Space) Lacks() (disk, quota bool) {
 
 // ResetQuotaExceeded is called when this member's NOSPACE alarm is recorded. From then on the alarm
 // makes the member refuse.
-func (s *Space) ResetQuotaExceeded() { s.exceeded.Store(false) }
+func (s *Space) ResetQuotaExceeded() {
+	s.small.ranOut.Store(true)
+	s.exceeded.Store(false)
+}
 
 // exceeds reports whether the live data and this many more bytes reach the quota.
 func (s *Space) exceeds(bytes int64) bool {
@@ -162,7 +188,8 @@ func (s *Space) exceeds(bytes int64) bool {
 // rejects reports whether a leader refuses a forwarded command because there is no space. The
 // member that sent it did not know that yet.
 func (s *Space) rejects(c *command.Command) bool {
-	return (s.alarmed() || s.full() && !s.node.Trust.atLeast(Wrong)) && c.Grows()
+	noSpace := s.alarmed() || s.full() && !s.node.Trust.atLeast(Wrong)
+	return noSpace && c.Grows() && !s.allowsForwarded(c)
 }
 
 // alarmed reports whether a NOSPACE alarm is raised for any member.

@@ -18,6 +18,10 @@ func reportStorage(n *Node, r metric.Report) {
 		float64(space.Garbage))
 	r.Gauge("holdfast_pinned_bytes", "Bytes that backups, the archive or slow readers keep from being freed.",
 		float64(space.lastingPinned()))
+	for limit, f := range map[string]*spaceForecast{"disk": &n.Space.diskForecast, "quota": &n.Space.quotaForecast} {
+		r.Gauge("holdfast_space_left_seconds", "Time until the disk or the quota is full; at most a day.",
+			f.timeLeft().Seconds(), "limit", limit)
+	}
 	for _, a := range n.Alarms() {
 		r.Gauge("etcd_debugging_server_alarms", "The alarms that the cluster has recorded: 1 for each member and type.",
 			1, "server_id", a.Member.String(), "alarm_type", alarmName(a.Type))

@@ -31,7 +31,7 @@ func (l *loopState) hasRoomFor(m *transport.Message) bool {
 	switch {
 	case m.Raft.GetType() != raftpb.MsgApp:
 	case s.Excused() && !s.alarmed():
-		return s.allowance.Add(-int64(m.Size())) > 0
+		return s.entryBytes.Add(-int64(m.Size())) > 0
 	case !s.leftBehind() || s.alarmed():
 		l.caughtUpBytes = 0
 	case l.caughtUpBytes+uint64(m.Size()) > s.free.Load()/2+catchUpSlack:
@@ -49,9 +49,9 @@ func (s *Space) Excused() bool { return s.low.Load() && s.node.monitor.dispensab
 // compaction that frees its disk.
 func (s *Space) pausesLog() bool { return s.Excused() && s.spent() && !s.alarmed() }
 
-// spent reports whether the disk is full and the member has used up its allowance. Until then it keeps up and serves its
-// clients, as etcd does while its files have room. A member that starts with a full disk has no allowance.
-func (s *Space) spent() bool { return s.low.Load() && s.allowance.Load() <= 0 }
+// spent reports whether the disk is full and the member has used up its entryBytes. Until then it keeps up and serves its
+// clients, as etcd does while its files have room. A member that starts with a full disk has none.
+func (s *Space) spent() bool { return s.low.Load() && s.entryBytes.Load() <= 0 }
 
 // leftBehind reports whether the disk is full, and the others have gone on writing without this member.
 func (s *Space) leftBehind() bool {

@@ -173,6 +173,8 @@ func (f *facts) checkMember(r *findingList, m *endpointState) {
 	if len(m.unready) > 0 && !explained && (m.fault() == health.None || m.fault().OfLinks()) { // the others are reported
 		r.add("not-ready", "endpoint", m.endpoint, "checks", strings.Join(m.unready, "; "))
 	}
+	f.checkForecast(r, m)
+	f.checkGrowth(r)
 	used := m.liveBytes()
 	// A negative value means that there is no quota.
 	if quota := m.status.DbSizeQuota; quota > 0 && float64(used) > f.limits.QuotaShare*float64(quota) {

@@ -106,8 +106,15 @@ var memberConditions = []Condition{
 	{"peer-detour", Warning, "The member at {endpoint} cannot connect to member {peer} at {urls}; it talks to it over connections that member {peer} opens.",
 		"After a restart with a new address, wait a minute for DNS caches. " +
 			"Otherwise correct the address, as \"holdfast member update --help\" says, or open the firewall for it. If two members are both unreachable, they cannot talk to each other."},
+	{"disk-filling", Warning, "At its current rate, the disk of {endpoint} is full in about {time}.",
+		"Stop the application or the other program that fills it, compact the history, or enlarge the disk."},
+	{"quota-filling", Warning, "At its current rate, the member at {endpoint} reaches its quota in about {time}.",
+		"Stop the application that adds the keys and delete them, or raise --quota-backend-bytes."},
+	{"growing-prefix", Warning, "Space is short, and {prefix} has recently grown most: by about {size}.",
+		"Check the application that writes there. \"holdfast du\" shows what takes the space."},
 	{"history-fills-disk", Warning, "History is filling the disk of {endpoint}: it takes {history}, {free} are free, and there is no auto-compaction.",
-		"Set --auto-compaction-retention=1h on every member. To discard the history now: \"holdfast compaction {revision}\"."},
+		"Set --auto-compaction-retention=1h on every member, unless kube-apiserver compacts this cluster. " +
+			"To discard the history now: \"holdfast compaction {revision}\"."},
 	{"near-quota", Warning, "The member at {endpoint} uses {share} of its quota: {used} of {quota}.",
 		"Compact and delete what is not needed, or raise --quota-backend-bytes before writes are refused."},
 	{"little-disk-space", Warning, "Only {free} are free on the disk of {endpoint}.",

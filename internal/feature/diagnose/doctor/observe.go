@@ -120,6 +120,8 @@ type facts struct {
 	archiveLines []*holdfastpb.LineKeys // nil if nobody was asked for them
 	archiveErr   error
 
+	growth *holdfastpb.KeyGrowth // nil unless space is short and some keys have grown notably
+
 	emptyRoot bool
 	leases    int
 	large     []largeValue // one per key, the largest first
@@ -155,6 +157,7 @@ func Cluster(ctx context.Context, o Options) (*Summary, error) {
 	}
 	defer f.close()
 	f.refreshTerms(ctx, &o)
+	f.askGrowth(ctx, &o)
 	if !o.Quick {
 		f.collectHashes(ctx, &o)
 		f.queryClusterData(ctx, &o)

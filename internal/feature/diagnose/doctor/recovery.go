@@ -62,7 +62,8 @@ const (
 	adviceQuota       = "The keys and values take {live}, and the quota is {quota}. Delete keys, or raise --quota-backend-bytes." + adviceAlarmClears
 	adviceHistory     = "The keys and values take {live}; the rest of the store is history. Discard it up to the current revision: " +
 		"\"holdfast compaction {revision}\"." + adviceAlarmClears + " If it stays, enlarge the disk."
-	adviceRetention = "\nTo prevent this, set --auto-compaction-retention=1h on every member."
+	adviceRetention = "\nTo prevent this, set --auto-compaction-retention=1h on every member. " +
+		"For Kubernetes, leave it at 0 and shorten kube-apiserver's --etcd-compaction-interval."
 
 	adviceAskAsRoot = "Ask as a user with the role root: \"holdfast status --user=root\"."
 

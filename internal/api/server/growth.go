@@ -1,0 +1,34 @@
+package server
+
+import (
+	"context"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"holdfast/internal/feature/diagnose/keyspace"
+	"holdfast/internal/holdfastpb"
+)
+
+// growth serves Overview.Get with only_growth. It looks at the last hour, and only at keys that the caller may read.
+func (b *browseServer) growth(ctx context.Context) (*holdfastpb.OverviewResponse, error) {
+	if b.s.node.Corrupt() { // the rest of the overview is served in quarantine too
+		return nil, rpctypes.ErrGRPCCorrupt
+	}
+	dominant := func(t *keyspace.Traffic) *holdfastpb.KeyGrowth {
+		found := t.Dominant([]byte("/"))
+		return &holdfastpb.KeyGrowth{Name: found.Name, Bytes: found.Times}
+	}
+	response := &holdfastpb.OverviewResponse{}
+	err := b.read(ctx, "growth of the keys", readPoint{serializable: true}, func(q *browseCall, _ func()) error {
+		// If the member does not remember that time, the revision is 0, and the whole history counts.
+		since, _, _ := b.s.o.Times.RevisionAt(time.Now().Add(-time.Hour))
+		live, stored, err := q.Growth(q.ctx, nil, since)
+		if err != nil {
+			return err
+		}
+		response.LiveGrowth, response.StoredGrowth = dominant(live), dominant(stored)
+		return q.reauthorise()
+	})
+	return response, err
+}

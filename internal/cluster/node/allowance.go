@@ -1,0 +1,204 @@
+package node
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"holdfast/internal/cluster/admission"
+	"holdfast/internal/cluster/replica"
+	"holdfast/internal/lib/wakeup"
+	"holdfast/internal/state/command"
+	"holdfast/internal/state/machine"
+	"holdfast/internal/state/mvcc"
+)
+
+// When space has run out, the small writes of clients go on within an allowance, so that applications stay alive and
+// can remove the cause. Package admission has the rules. This file collects the facts for them.
+
+// smallWrites is the part of Space that holds the allowance.
+type smallWrites struct {
+	ranOut       atomic.Bool  // this member's alarm is due to a lack of space, and was not raised by hand
+	leasesBefore atomic.Int64 // the number of leases when there was last no alarm
+	written      atomic.Int64 // see admission.DiskFacts
+
+	meter admission.DiskMeter            // belongs to the flusher
+	disk  atomic.Pointer[admission.Room] // its last result; nil while the disk has space
+
+	mu struct {
+		sync.Mutex
+		allowance admission.Allowance
+	}
+}
+
+// lacksSpaceFor reports whether c is a client's write that can go on only within the allowance.
+func (s *Space) lacksSpaceFor(c *command.Command) bool {
+	return c.Demand != nil && c.Demand.Growth > 0 && s.node.CheckSpace(c.Demand.Growth) != nil
+}
+
+// allow counts a client's write against the allowance, or returns ErrNoSpace. It may wait for the disk.
+func (s *Space) allow(c *command.Command) error {
+	n := s.node
+	if n.Corrupt() {
+		return ErrCorrupt
+	}
+	if offer := s.clusterOffer(); offer.Open {
+		if w, ok := admission.Weigh(c, s.valueSize); ok && s.take(w, c.Demand.Connection, offer) {
+			return nil
+		}
+	}
+	n.reportLimited(refusedForSpace, c.User, c.Demand)
+	return ErrNoSpace
+}
+
+func (s *Space) take(w admission.Write, connection uint64, offer admission.Offer) bool {
+	members := max(1, len(s.node.Replica.Machine().Members()))
+	s.small.mu.Lock()
+	defer s.small.mu.Unlock()
+	return s.small.mu.allowance.Take(w, connection, offer, members, s.node.now())
+}
+
+// valueSize is an admission.ValueSize. A key that cannot be read counts as new, which needs the most space.
+func (s *Space) valueSize(key []byte) (size int, exists bool) {
+	view, err := s.node.KV().View()
+	if err != nil {
+		return 0, false
+	}
+	defer view.Close()
+	err = view.EachKey(context.Background(), command.NewInterval(key, nil), 0, func(row mvcc.Row) error {
+		size, exists = len(row.Value()), true
+		return nil
+	})
+	return size, exists && err == nil
+}
+
+// allowsForwarded reports whether a leader without space takes a command of another member. The loop must not read the
+// store, so it leaves the growth and the shares to that member. If the member has not learned of the alarm yet, its
+// small writes are like those that were already under way.
+func (s *Space) allowsForwarded(c *command.Command) bool {
+	offer := s.clusterOffer()
+	w, ok := admission.Weigh(c, func([]byte) (int, bool) { return 0, false })
+	if !offer.Open || !ok || c.AuthRevision == command.ByMember {
+		return false
+	}
+	return w.Compacts || offer.Disk.Size == 0 || offer.Disk.Left >= admission.DiskCost(w.Size)
+}
+
+// ownOffer returns what this member allows.
+func (s *Space) ownOffer() admission.Offer {
+	n := s.node
+	used := n.applied.Load().LiveBytes
+	if s.alarmed() { // leases are no live data, but their grants must be bounded too
+		used += command.LeaseGrowth * max(0, int64(n.Leases().Len())-s.small.leasesBefore.Load())
+	}
+	disk, quota := s.Lacks()
+	offer := admission.Offer{Open: disk || quota || s.small.ranOut.Load(), Quota: admission.QuotaRoom(s.Quota, used)}
+	if room := s.small.disk.Load(); room != nil {
+		offer.Disk = *room
+	}
+	if s.cannotGrow() {
+		offer.Open, offer.Disk = false, admission.Room{Size: 1}
+	}
+	return offer
+}
+
+// cannotGrow reports whether the member cannot create the files that further writes would need.
+func (s *Space) cannotGrow() bool { return s.spareError.Load() != nil || s.noInodes.Load() }
+
+// clusterOffer returns the tightest offer of all members. It is open if every NOSPACE alarm permits small writes. An
+// alarm of an unknown member or of an older release does not.
+func (s *Space) clusterOffer() admission.Offer {
+	n, own := s.node, s.ownOffer()
+	offer := own
+	offer.Open = !s.cannotGrow() && !s.turnsAway()
+	n.monitor.mu.Lock()
+	defer n.monitor.mu.Unlock()
+	for _, m := range n.Replica.Machine().Members() {
+		if other, current := n.monitor.mu.health.OfferOf(m.ID); current {
+			offer.Tighten(other)
+		}
+	}
+	for _, alarm := range n.Replica.Machine().Alarms() {
+		if alarm.Type != command.AlarmNoSpace {
+			continue
+		}
+		raiser := own
+		if alarm.Member != n.Identity.Member {
+			// An old report counts here, because the leader soon clears the alarm of a member that is gone.
+			raiser, _ = n.monitor.mu.health.OfferOf(alarm.Member)
+		}
+		offer.Open = offer.Open && raiser.Open
+		offer.Tighten(raiser)
+	}
+	return offer
+}
+
+// noteAlarms keeps track of why this member's alarm stands. The record of an alarm does not say that.
+func (s *Space) noteAlarms() {
+	n := s.node
+	starting := !closed(n.ready)
+	if !s.alarmed() || starting {
+		s.small.leasesBefore.Store(int64(n.Leases().Len()))
+	}
+	switch disk, quota := s.Lacks(); {
+	case disk || quota:
+		s.small.ranOut.Store(true)
+	case !s.ownAlarm():
+		s.small.ranOut.Store(false)
+	case starting && s.NearQuota():
+		s.small.ranOut.Store(true) // the request that did not fit is forgotten, and the alarm will not clear itself
+	}
+}
+
+// ownAlarm reports whether NOSPACE is raised for this member.
+func (s *Space) ownAlarm() bool {
+	own := machine.Alarm{Member: s.node.Identity.Member, Type: command.AlarmNoSpace}
+	return slices.Contains(s.node.Replica.Machine().Alarms(), own)
+}
+
+// announce has the member's alarm raised or cleared soon. Its offer is sent first, so that the other members have it
+// when they apply the alarm.
+func (s *Space) announce() {
+	wakeup.Signal(s.node.monitor.wake)
+	s.node.AlarmCheck.Trigger()
+}
+
+// countSmallWrites adds the small writes of all members in work to what the disk's allowance has paid for. Large ones
+// were accepted before the alarm, and the rest of the reserve is for them.
+func (s *Space) countSmallWrites(work []replica.Work) {
+	if !s.low.Load() || !s.alarmed() {
+		return
+	}
+	var entry command.Entry
+	for _, w := range work {
+		apply, ok := w.(*replica.Apply)
+		if !ok {
+			continue
+		}
+		for _, e := range apply.Entries {
+			if entry.Decode(e.GetData()) != nil {
+				continue // it is empty, or the machine reports it
+			}
+			for i := range entry.Commands {
+				if c := &entry.Commands[i]; len(c.Payload) <= admission.MaxWriteBytes && c.Grows() {
+					s.small.written.Add(admission.DiskCost(len(c.Payload)))
+				}
+			}
+		}
+	}
+}
+
+// measureDisk updates the disk's room. Only the flusher calls it.
+func (s *Space) measureDisk(short bool, free uint64) {
+	n, written := s.node, s.small.written.Swap(0)
+	if !short {
+		s.small.meter = admission.DiskMeter{}
+		s.small.disk.Store(nil)
+		return
+	}
+	s.small.disk.Store(new(s.small.meter.Measure(admission.DiskFacts{
+		Reserve: int64(n.MinFreeBytes), Free: int64(free),
+		Written: written, Unflushed: n.Replica.Log().SizeSince(n.flusher.durable + 1),
+	})))
+}
