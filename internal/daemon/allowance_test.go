@@ -161,7 +161,8 @@ func TestWarnsBeforeSpaceRunsOut(t *testing.T) {
 			failure(client.UserGrantRole(ctx, "root", "root")), failure(client.AuthEnable(ctx))); err != nil {
 			t.Fatal(err)
 		}
-		guest, err := membertest.Connect(t, clientv3.Config{Endpoints: client.Endpoints(), Username: "guest", Password: "p"})
+		login := clientv3.Config{Endpoints: client.Endpoints(), Username: "guest", Password: "p"}
+		guest, err := membertest.Connect(t, login)
 		if err != nil {
 			t.Fatal(err)
 		}

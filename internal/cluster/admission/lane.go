@@ -34,7 +34,10 @@ type flow[T any] struct {
 	index   int
 }
 
-func newLane[T any]() lane[T] { return lane[T]{flows: map[uint64]*flow[T]{}, window: backlog} }
+// newLane returns a lane that admits one scan at a time until it has timed some.
+func newLane[T any]() lane[T] {
+	return lane[T]{flows: map[uint64]*flow[T]{}, window: backlog, scanWork: backlog}
+}
 
 // flowOf returns the flow of a connection, and creates it if there is none.
 func (l *lane[T]) flowOf(connection uint64) *flow[T] {
