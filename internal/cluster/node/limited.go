@@ -6,6 +6,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"holdfast/internal/lib/event"
 	"holdfast/internal/state/command"
 )
 
@@ -43,4 +44,11 @@ func (n *Node) reportLimited(what limitation, user string, d *command.Demand) {
 		address = d.Address.String()
 	}
 	n.Logger.Warn(limitationTexts[what], zap.String("user", user), zap.String("address", address))
+	if what == delayed { // the record finds refusals by itself, in the results of the calls
+		client := "the client"
+		if user != "" {
+			client = "the user " + user
+		}
+		n.Events.Report(event.Throttled, "%v delayed a flood of writes from %s at %s", n.Identity.Member, client, address)
+	}
 }
