@@ -113,9 +113,10 @@ systemd: ## the packages and the manual on machines with a real systemd, as root
 patroni: ## a real Patroni with three members, as root
 	@scripts/patroni.sh
 
-client-faults: ## client libraries under each fault, on Holdfast and on etcd, as root: MATRIX_SCENES, a regular expression (all)
+client-faults: ## client libraries under each fault, beside etcd and a release, as root: MATRIX_SCENES, a regular expression (all)
 	@scripts/clients.sh && scripts/kubernetes.sh
-	cd bench && go run . matrix -scenes "$${MATRIX_SCENES:-}"
+	release=$$(scripts/released.sh "$${MATRIX_RELEASE:-e5d433a}") && \
+		cd bench && go run . matrix -release "$$release" -scenes "$${MATRIX_SCENES:-}"
 
 proxies: ## watches behind nginx, HAProxy, Caddy and a proxy in Go that are silent for PROXY_SECONDS (300)
 	PROXY_SECONDS=$${PROXY_SECONDS:-300} go test -count=1 -v -parallel 8 -timeout 4h ./internal/testkit/reverseproxy

@@ -5,6 +5,7 @@ import (
 	"net/url"
 	"os"
 	"os/signal"
+	"strconv"
 	"syscall"
 
 	"go.etcd.io/etcd/client/pkg/v3/types"
@@ -30,6 +31,9 @@ func serveEtcd(args []string) int {
 		return 2
 	}
 	c := embed.NewConfig()
+	if cost, err := strconv.ParseUint(os.Getenv(bcryptCostVariable), 10, 8); err == nil {
+		c.BcryptCost = uint(cost)
+	}
 	client, err := url.Parse(args[1])
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)

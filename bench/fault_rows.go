@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net"
@@ -25,6 +26,8 @@ type fault struct {
 	calls   []uint32 // the system calls that it may hold
 	packets bool     // it drops packets, which needs a network of its own
 	fills   bool     // it fills a disk, so each member needs its own
+	spends  bool     // the matrix then writes more than that disk has left
+	members int      // of the cluster; 0 means clusterSize
 	begin   func(c *cluster) error
 }
 
@@ -221,7 +224,7 @@ func (f fault) withCluster(ctx context.Context, t *trial, use func(*cluster) err
 		}
 		defer t.network.namespace.Close()
 	}
-	c, err := t.startCluster(ctx)
+	c, err := t.startMembers(ctx, cmp.Or(f.members, clusterSize))
 	if err != nil {
 		return err
 	}

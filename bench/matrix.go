@@ -19,12 +19,15 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// matrixCommand runs real client libraries through every fault, on Holdfast and on etcd at the same time. It prints each
-// cell in which Holdfast does worse. A cell is one kind of harm to one client in one scene.
+// matrixCommand runs real client libraries through every fault, on Holdfast, etcd and an earlier release at the same
+// time. It prints each cell in which Holdfast does worse. A cell is one kind of harm to one client in one scene.
 const matrixCommand = "matrix"
 
 // apiserverScenes are the scenes with kube-apiserver, which takes long to start.
 var apiserverScenes = []string{"follower-cut 2.5s", "follower-cut flapping", "leader-log 2.5s"}
+
+// bcryptCostVariable sets the cost of a login for the members of all systems.
+const bcryptCostVariable = "ETCD_BCRYPT_COST"
 
 // A matrix has the settings of that command.
 type matrix struct {
@@ -36,7 +39,9 @@ type matrix struct {
 func runMatrix(args []string) error {
 	var m matrix
 	flags := flag.NewFlagSet("bench "+matrixCommand, flag.ExitOnError)
-	pattern := flags.String("scenes", "", `a regular expression on names such as "follower-cut 2.5s": a row fault-*, and 0.5s, 2.5s, 15s or flapping`)
+	pattern := flags.String("scenes", "", `a regular expression on names such as "follower-cut 2.5s"; see -list`)
+	list := flags.Bool("list", false, "print the names of the scenes, and run none")
+	release := flags.String("release", "", "the holdfast program of an earlier release, as a further comparison")
 	parallel := flags.Int("parallel", 2, "how many scenes run at the same time")
 	flags.IntVar(&m.repeats, "repeats", 3, "how often a scene runs if its fault is random, or if its first run has a worse cell")
 	flags.StringVar(&m.binary, "holdfast", os.Getenv("HOLDFAST_BINARY"), "the holdfast program (default: built from the module around this one)")
@@ -46,6 +51,12 @@ func runMatrix(args []string) error {
 	scenes, err := chooseScenes(*pattern)
 	if err != nil {
 		return err
+	}
+	if *list {
+		for _, s := range scenes {
+			fmt.Println(s)
+		}
+		return nil
 	}
 	if flags.NArg() > 0 || m.repeats < 1 || *parallel < 1 {
 		return errors.New("there are no arguments besides flags, and -repeats and -parallel must be positive")
@@ -61,6 +72,13 @@ func runMatrix(args []string) error {
 	}
 	if m.systems, err = bothSystems(m.settings, m.dir); err != nil {
 		return err
+	}
+	if *release != "" {
+		earlier, err := holdfast("release", *release, false)
+		if err != nil {
+			return err
+		}
+		m.systems = append(m.systems, earlier)
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
@@ -87,14 +105,7 @@ func chooseScenes(pattern string) (scenes []scene, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("-scenes: %w", err)
 	}
-	for _, f := range faults() {
-		for _, c := range courses {
-			s := scene{fault: f, course: c, aftermath: (matrixTTL + 2) * time.Second, patience: 10 * time.Second}
-			if s.apiserver = slices.Contains(apiserverScenes, s.String()); wanted.MatchString(s.String()) {
-				scenes = append(scenes, s)
-			}
-		}
-	}
+	scenes = slices.DeleteFunc(allScenes(), func(s scene) bool { return !wanted.MatchString(s.String()) })
 	if len(scenes) == 0 {
 		return nil, fmt.Errorf("no scene matches %q", pattern)
 	}
@@ -103,23 +114,23 @@ func chooseScenes(pattern string) (scenes []scene, err error) {
 
 // judge runs a scene, prints its result, and reports whether no cell is worse.
 func (m *matrix) judge(ctx context.Context, s scene) bool {
-	var runs [2][]map[string]harm
+	runs := make([][]map[string]harm, len(m.systems))
 	var lines string
 	var worse int
 	for n := range m.repeats {
-		var both errgroup.Group
+		var systems errgroup.Group
 		for i := range runs {
-			both.Go(func() error {
+			systems.Go(func() error {
 				result, err := m.runOn(ctx, s, m.systems[i])
 				runs[i] = append(runs[i], result)
 				return err
 			})
 		}
-		if err := both.Wait(); err != nil {
+		if err := systems.Wait(); err != nil {
 			fmt.Printf("%s: did not run: %v\n", s, err)
 			return false
 		}
-		if lines, worse = compareRuns(runs, m.verbose); n == 0 && worse == 0 && !strings.Contains(s.fault.name, "loss") {
+		if lines, worse = m.compareRuns(runs); n == 0 && worse == 0 && !strings.Contains(s.fault.name, "loss") {
 			break
 		}
 	}
@@ -129,11 +140,14 @@ func (m *matrix) judge(ctx context.Context, s scene) bool {
 
 // runOn runs a scene on one system, in a new directory.
 func (m *matrix) runOn(ctx context.Context, s scene, on system) (map[string]harm, error) {
-	dir, err := os.MkdirTemp(m.dir, fmt.Sprintf("%s-%s-%s-", s.fault.name, s.course.name, on.name))
+	dir, err := os.MkdirTemp(m.dir, strings.ReplaceAll(s.String(), " ", "-")+"-"+on.name+"-")
 	if err != nil {
 		return nil, err
 	}
 	holdfast := m.systems[0].command(place{})[0]
+	if plain := on.command; s.workload == withPassword { // clientv3 logs in for each stream
+		on.command = func(p place) []string { return append([]string{"env", bcryptCostVariable + "=4"}, plain(p)...) }
+	}
 	result, err := s.run(ctx, &trial{dir: dir, system: on, scale: scale{Preload: 2000}}, holdfast)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", on.name, err)
@@ -141,28 +155,33 @@ func (m *matrix) runOn(ctx context.Context, s scene, on system) (map[string]harm
 	return result, nil
 }
 
-// compareRuns takes the runs of Holdfast and of etcd. It returns a line for each worse cell, or for all with any harm.
-func compareRuns(runs [2][]map[string]harm, all bool) (lines string, worse int) {
+// compareRuns takes the runs of each system. It returns a line for each cell in which the first is worse than another,
+// or with -v for each cell with any harm.
+func (m *matrix) compareRuns(runs [][]map[string]harm) (lines string, worse int) {
 	for _, client := range slices.Sorted(maps.Keys(runs[0][0])) {
 		for kind, name := range harmNames {
-			var ours, theirs []int
-			for n := range runs[0] {
-				ours, theirs = append(ours, runs[0][n][client][kind]), append(theirs, runs[1][n][client][kind])
+			counts := make([][]int, len(runs))
+			var figures []string
+			for i := range runs {
+				for _, run := range runs[i] {
+					counts[i] = append(counts[i], run[client][kind])
+				}
+				figures = append(figures, fmt.Sprint(m.systems[i].name, " ", counts[i]))
 			}
 			verdict := ""
-			if isWorse(kind, ours, theirs) {
+			if slices.ContainsFunc(counts[1:], func(theirs []int) bool { return isWorse(kind, counts[0], theirs) }) {
 				verdict, worse = "WORSE", worse+1
 			}
-			if verdict != "" || all && slices.Max(ours)+slices.Max(theirs) > 0 {
-				lines += fmt.Sprintf("  %-5s  %-23s  %s: holdfast %v, etcd %v\n", verdict, client, name, ours, theirs)
+			if verdict != "" || m.verbose && slices.Max(slices.Concat(counts...)) > 0 {
+				lines += fmt.Sprintf("  %-5s  %-23s  %s: %s\n", verdict, client, name, strings.Join(figures, ", "))
 			}
 		}
 	}
 	return lines, worse
 }
 
-// isWorse reports whether Holdfast's median run has more harm than etcd's worst. Once calls fail with etcd too, their
-// number depends on the moment of an election, so those of one more second count as scatter.
+// isWorse reports whether Holdfast's median run has more harm than another system's worst. Once calls fail there too,
+// their number depends on the moment of an election, so those of one more second count as scatter.
 func isWorse(kind int, ours, theirs []int) bool {
 	limit := slices.Max(theirs)
 	if kind == failedCalls && limit > 0 {

@@ -58,11 +58,8 @@ http {
 }`
 
 // startClients starts the proxies and all of matrixClients.
-func (r *matrixRun) startClients(ctx context.Context, holdfast string, hit *server) error {
-	var all []string
-	for _, v := range r.cluster.members {
-		all = append(all, v.client)
-	}
+func (r *matrixRun) startClients(ctx context.Context, holdfast string) error {
+	all, hit := r.endpoints(), r.hit
 	address, err := freeAddress()
 	config := filepath.Join(r.dir, "nginx.conf")
 	if err := errors.Join(err, os.WriteFile(config, fmt.Appendf(nil, nginxConfig, strings.Join(all, "; server "), address), 0o600)); err != nil {
@@ -84,6 +81,14 @@ func (r *matrixRun) startClients(ctx context.Context, holdfast string, hit *serv
 	return errors.Join(pythonErr, nodeErr, r.startBareClient(ctx, "bare-stream", hit),
 		r.startGoClient(ctx, "clientv3/all", all...), r.startGoClient(ctx, "clientv3/one", hit.client),
 		r.startGoClient(ctx, "clientv3/nginx", nginx.client), r.startGoClient(ctx, "clientv3/grpc-proxy", proxy.client))
+}
+
+// endpoints returns the addresses of all members.
+func (r *matrixRun) endpoints() (all []string) {
+	for _, v := range r.cluster.members {
+		all = append(all, v.client)
+	}
+	return all
 }
 
 // startProgram starts a process in the cluster's network. If it has an address, it waits until that serves reads.
@@ -151,7 +156,12 @@ func (r *matrixRun) grant(ctx context.Context, name string) (clientv3.LeaseID, e
 
 // connect returns a clientv3 that is closed when ctx ends.
 func (r *matrixRun) connect(ctx context.Context, endpoints ...string) (*clientv3.Client, error) {
-	client, err := clientv3.New(clientv3.Config{Endpoints: endpoints, Logger: zap.NewNop(), DialOptions: []grpc.DialOption{grpc.WithContextDialer(r.network.dial)}})
+	config := clientv3.Config{Endpoints: endpoints, Logger: zap.NewNop()}
+	config.DialOptions = []grpc.DialOption{grpc.WithContextDialer(r.network.dial)}
+	if r.user != "" {
+		config.Username, config.Password, config.DialTimeout = r.user, matrixPassword, callTimeout
+	}
+	client, err := clientv3.New(config)
 	if err == nil {
 		context.AfterFunc(ctx, func() { _ = client.Close() })
 	}
@@ -176,6 +186,12 @@ func (r *matrixRun) startGoClient(ctx context.Context, name string, endpoints ..
 	if err != nil {
 		return err
 	}
+	startCalls(ctx, r.log, name, putOrGet(client))
+	return r.keepAlive(ctx, name, client, lease)
+}
+
+// keepAlive keeps a lease alive until ctx ends, and reports if the client gives it up before.
+func (r *matrixRun) keepAlive(ctx context.Context, name string, client *clientv3.Client, lease clientv3.LeaseID) error {
 	renewals, err := client.KeepAlive(ctx, lease)
 	go func() {
 		for range renewals {
@@ -184,7 +200,6 @@ func (r *matrixRun) startGoClient(ctx context.Context, name string, endpoints ..
 			fmt.Fprintln(r.log, name, "lost")
 		}
 	}()
-	startCalls(ctx, r.log, name, putOrGet(client))
 	return err
 }
 

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"os"
@@ -17,6 +18,7 @@ import (
 type scene struct {
 	fault     fault
 	course    course
+	workload  clientSet
 	apiserver bool          // kube-apiserver is among the clients
 	aftermath time.Duration // from the end of the fault to the count of leases
 	patience  time.Duration // how long a watch may take for the last event
@@ -32,9 +34,17 @@ type course struct {
 // flapPause is the time between the repetitions of a fault.
 const flapPause = 2 * time.Second
 
-var courses = []course{{"0.5s", 500 * time.Millisecond, 1}, {"2.5s", 2500 * time.Millisecond, 1}, {"15s", 15 * time.Second, 1}, {"flapping", 2 * time.Second, 5}}
+var (
+	longCourse = course{"15s", 15 * time.Second, 1}
+	courses    = []course{
+		{"0.5s", 500 * time.Millisecond, 1}, {"2.5s", 2500 * time.Millisecond, 1}, longCourse,
+		{"flapping", 2 * time.Second, 5},
+	}
+)
 
-func (s scene) String() string { return s.fault.name + " " + s.course.name }
+func (s scene) String() string {
+	return strings.TrimSpace(s.fault.name + " " + s.course.name + " " + string(s.workload))
+}
 
 // harm is what one client has suffered in one run.
 type harm [len(harmNames)]int
@@ -55,7 +65,10 @@ type matrixRun struct {
 	*trial
 	cluster  *cluster
 	programs cluster          // proxies and clients
-	judge    *clientv3.Client // of a member without the fault
+	judge    *clientv3.Client // of a member without the fault, if there is one
+	hit      *server          // the member with the fault
+	clients  []string         // those with a lasting lease and watches
+	user     string           // as whom new clients log in; "" without authentication
 	log      *os.File
 }
 
@@ -79,7 +92,7 @@ func (s scene) run(ctx context.Context, t *trial, holdfast string) (_ map[string
 			return err
 		}
 		before := r.said()
-		if err := s.play(ctx, c); err != nil {
+		if err := r.play(ctx, s); err != nil {
 			return err
 		}
 		result, err = r.count(ctx, s, before)
@@ -90,12 +103,20 @@ func (s scene) run(ctx context.Context, t *trial, holdfast string) (_ map[string
 
 // prepare starts the clients, and then compacts the history.
 func (r *matrixRun) prepare(ctx context.Context, s scene, holdfast string) (err error) {
-	hit := r.cluster.members[s.fault.member()]
-	if r.judge, err = r.connect(ctx, r.cluster.members[2].client); err == nil && s.apiserver {
-		err = r.startAPIServer(ctx, hit)
+	members := r.cluster.members
+	r.hit = members[s.fault.member()]
+	if r.judge, err = r.connect(ctx, members[len(members)-1].client); err == nil && s.apiserver {
+		err = r.startAPIServer(ctx, r.hit)
 	}
-	if err == nil {
-		err = r.startClients(ctx, holdfast, hit)
+	if err == nil && s.workload == withPassword {
+		err = r.enableAuth(ctx)
+	}
+	switch {
+	case err != nil:
+	case s.workload == libraries:
+		r.clients, err = matrixClients, r.startClients(ctx, holdfast)
+	default:
+		r.clients, err = recipeSessions, r.startRecipes(ctx)
 	}
 	if err != nil {
 		return err
@@ -112,13 +133,20 @@ func (r *matrixRun) prepare(ctx context.Context, s scene, holdfast string) (err 
 		_, _ = r.judge.Txn(ctx).Then(clientv3.OpPut("busy", ""), unread).Commit()
 	})
 	pause(ctx, time.Second)
+	if r.user != "" {
+		return err // level does not log in
+	}
 	return errors.Join(err, r.cluster.level(ctx))
 }
 
 // play begins and ends the fault, and waits for its consequences.
-func (s scene) play(ctx context.Context, c *cluster) error {
+func (r *matrixRun) play(ctx context.Context, s scene) error {
+	c := r.cluster
 	for range s.course.times {
 		err := s.fault.begin(c)
+		if s.fault.spends {
+			go r.spendDisk(ctx)
+		}
 		pause(ctx, s.course.lasts)
 		if err := errors.Join(err, c.heal()); err != nil {
 			return err
@@ -127,6 +155,16 @@ func (s scene) play(ctx context.Context, c *cluster) error {
 	}
 	pause(ctx, s.aftermath-flapPause)
 	return ctx.Err()
+}
+
+// spendDisk writes twice what fillDisk leaves, so that Holdfast's member stops taking entries and etcd's exits.
+func (r *matrixRun) spendDisk(ctx context.Context) {
+	value := make([]byte, 250_000)
+	for range 80 {
+		_, _ = rand.Read(value)                        // it never fails
+		_, _ = r.judge.Put(ctx, "bulk", string(value)) // only the clients are measured
+		pause(ctx, 100*time.Millisecond)
+	}
 }
 
 // count returns the harm since the clients had said before.
@@ -140,7 +178,7 @@ func (r *matrixRun) count(ctx context.Context, s scene, before map[string]int) (
 	failed := func(name string) int { return said[name+" failed"] - before[name+" failed"] }
 	r.await(ctx, s.patience, watchedKeys...)
 	result, last := map[string]harm{}, r.said()
-	for _, name := range matrixClients {
+	for _, name := range r.clients {
 		leased, err := r.judge.Get(ctx, "lease/"+name)
 		if err != nil {
 			return nil, err
@@ -155,6 +193,14 @@ func (r *matrixRun) count(ctx context.Context, s scene, before map[string]int) (
 			}
 		}
 		result[name] = h
+	}
+	if s.workload != libraries {
+		for _, p := range recipes {
+			if last[p.name+" served"] == 0 {
+				return nil, fmt.Errorf("the client %s was never served", p.name)
+			}
+			result[p.name] = harm{failedCalls: failed(p.name), lostLeases: last[p.name+" lost"]}
+		}
 	}
 	if s.apiserver {
 		result[apiserverClient] = harm{failedCalls: failed(apiserverClient)}
@@ -178,7 +224,7 @@ func (r *matrixRun) said() map[string]int {
 func (r *matrixRun) await(ctx context.Context, limit time.Duration, words ...string) bool {
 	for began := time.Now(); time.Since(began) < limit && ctx.Err() == nil; pause(ctx, callInterval) {
 		said := r.said()
-		if !slices.ContainsFunc(matrixClients, func(name string) bool {
+		if !slices.ContainsFunc(r.clients, func(name string) bool {
 			return slices.ContainsFunc(words, func(word string) bool { return said[name+" "+word] == 0 })
 		}) {
 			return true
