@@ -110,6 +110,10 @@ func TestRenewalsPassLargeWriteOfFollower(t *testing.T) {
 			c.Net.Throttle(c.follower.Host, c.leader.Host, 25_000)
 			_ = putWithin(client, time.Second, "large", 500_000)
 		})
+		began := time.Now()
 		renewOnOneStream(t, unknownClient(t, c.follower), 12)
+		if took := time.Since(began); took > 24*time.Second {
+			t.Errorf("12 renewals with pauses of a second take %v, so they have waited for the write", took)
+		}
 	})
 }

@@ -59,12 +59,9 @@ func (b *batch) relayIfDelayed() {
 		})
 	}
 	asked.Wait()
-	switch {
-	case b.decided.Load():
-	case r.leaderAssured.recent():
-		// The log is slow for all members. This one will not learn the result by itself, so it starts again.
-		b.OnResult(machine.Reply{}, node.ErrTimeout, false)
-	default: // older releases do not know the call
+	// If the leader still answers, the log is slow for all members, and the streams would gain nothing by moving.
+	// Otherwise the peers cannot be reached, or run an older release that does not know the call.
+	if !b.decided.Load() && !r.leaderAssured.recent() {
 		r.relayFailed.set()
 		r.o.RelayFailed()
 	}
