@@ -10,6 +10,9 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
+
+	"holdfast/internal/lib/ident"
+	"holdfast/internal/testkit/membertest"
 )
 
 const sessionTTL = 5 * time.Second
@@ -24,6 +27,8 @@ type session struct {
 	deadline time.Time // clientv3 would give the lease up then
 	gaveUp   bool      // a response has come after the deadline
 	interim  int       // the number of interim responses
+
+	leader *membertest.Member // nil if the leader may change
 }
 
 // openSession grants a lease, and opens a stream that lasts as long as ctx.
@@ -59,8 +64,20 @@ func (s *session) renew() error {
 			return nil
 		}
 		s.interim++
+		if s.leader != nil {
+			s.checkCommitted(ttl)
+		}
 		s.promise(now.Add(ttl - transit))
 	}
+}
+
+// checkCommitted checks that an interim TTL would hold if all uncommitted entries were lost (A3). A client rarely sees
+// a small excess, because the election that loses them also pauses the countdown.
+func (s *session) checkCommitted(ttl time.Duration) {
+	elapsed := s.leader.Node().Applied().Elapsed
+	l, _ := s.leader.Node().Leases().Get(ident.LeaseID(s.id))
+	left := time.Duration(l.Deadline) - time.Duration(elapsed)
+	s.check("lease", ttl <= left+transit, "A3: session %x gets %v, and only %v are committed", s.id, ttl, left)
 }
 
 func (s *session) promise(until time.Time) {
@@ -103,6 +120,7 @@ func (c *client) holdSessions() {
 func (c *client) outlastStall() {
 	before, lasts := c.between(2100, 4000), c.between(5000, 12_000)
 	end := time.Now().Add(before + lasts + time.Second)
+	leader := c.Leader()
 	var sessions sync.WaitGroup
 	for _, conn := range c.conns {
 		holder := c.fork()
@@ -110,6 +128,7 @@ func (c *client) outlastStall() {
 			time.Sleep(holder.between(0, 2000))
 			s, err := holder.openSession(c.root, conn)
 			if err == nil {
+				s.leader = leader
 				err = s.renewUntil(end)
 			}
 			kept := err == nil && !s.gaveUp && s.interim > 0
