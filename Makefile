@@ -53,6 +53,9 @@ chaos: ## CHAOS_KILLS (100) leaders of real clusters killed, within CHAOS_MINUTE
 soak: ## SOAK_KILLS (200) times kill -9 under load
 	@scripts/soak.sh
 
+month: ## MONTH_DAYS (34) of MONTH_MEMBERS (1) in virtual time; the last days must be like the first
+	go test -count=1 -v -timeout 0 ./internal/testkit/month -args -days=$${MONTH_DAYS:-34} -members=$${MONTH_MEMBERS:-1}
+
 endurance: ## three members under load and faults for ENDURANCE_MINUTES (30), as root; ENDURANCE_WITH="previous etcd"
 	@scripts/endurance.sh
 

@@ -40,7 +40,8 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [kube-storage, etcd-robustness, etcd-migration, upgrade, s3, fuzz, simulation, api-simulation, endurance]
+        target: [kube-storage, etcd-robustness, etcd-migration, upgrade, s3, fuzz, simulation, api-simulation, endurance,
+          month]
     container:
       image: golang:1.26-bookworm
       options: --privileged --init

@@ -83,6 +83,7 @@ type Environment struct {
 	Listen          func(network, address string) (net.Listener, error)
 	Dial            func(ctx context.Context, network, address string) (net.Conn, error)
 	Resolver        discovery.Resolver
+	Clock           node.Clock
 	MachineMax      uint32 // latest version of the machine that the member claims to support
 	BeforeApply     func() // see node.Config.BeforeApply
 	Spilled         func() // see machine.Options.Spilled
@@ -268,6 +269,7 @@ func (m *Member) openCore(ctx context.Context, o Options) (err error) {
 		Sweeping:    o.Sweeping,
 		BeforeApply: m.env.BeforeApply,
 		Spilled:     m.env.Spilled,
+		Clock:       m.env.Clock,
 		Events:      m.record.Report,
 		OnApplied:   []func(*machine.Pending){m.recordExpiries},
 		Bootstrap:   func(dir *datadir.Dir) (wiring.Bootstrap, error) { return m.bootstrap(ctx, dir) },
