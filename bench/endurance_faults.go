@@ -12,8 +12,8 @@ import (
 
 const (
 	// A run has this many rounds, each with a fault and a backup. A short run has fewer, of at least shortestRound.
-	enduranceRounds = 15
-	shortestRound   = 100 * time.Second
+	enduranceRounds = 12
+	shortestRound   = 80 * time.Second
 	outageTime      = 5 * time.Second
 	// The rolling restart begins after this share of the run. A restart hides a leak, so until then only one member is
 	// ever killed: the last. The first leads between the faults, so that the readings of a member are comparable.
@@ -30,10 +30,12 @@ var enduranceFaults = []string{
 func (d *deployment) operate(ctx context.Context, r *enduranceRun, random *rand.Rand) error {
 	choice := slices.DeleteFunc(faults(), func(f fault) bool { return !slices.Contains(enduranceFaults, f.name) })
 	random.Shuffle(len(choice), func(i, j int) { choice[i], choice[j] = choice[j], choice[i] })
-	rounds := min(enduranceRounds, int(r.restartAt()/shortestRound))
+	// A fault interrupts the writes. That hides a store that frees space only at rest, so the first third has none.
+	first := r.lasting / 3
+	rounds := min(enduranceRounds, int((r.restartAt()-first)/shortestRound))
 	for round := range rounds {
-		length := r.restartAt() / time.Duration(rounds)
-		if err := r.waitUntil(ctx, time.Duration(round)*length+length/2); err != nil {
+		length := (r.restartAt() - first) / time.Duration(rounds)
+		if err := r.waitUntil(ctx, first+time.Duration(round)*length+length/2); err != nil {
 			return err
 		}
 		var err error
