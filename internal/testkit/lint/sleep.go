@@ -14,6 +14,8 @@ var sleepers = map[string]string{
 
 	"internal/cli/admin/archive_test.go":                   onlyInBubbles,
 	"internal/daemon/incidents_test.go":                    onlyInBubbles,
+	"internal/daemon/onefulldisk_test.go":                  onlyInBubbles,
+	"internal/daemon/wrongguess_test.go":                   onlyInBubbles,
 	"internal/daemon/mistakes_test.go":                     onlyInBubbles,
 	"internal/cli/admin/ledger_test.go":                    onlyInBubbles,
 	"internal/feature/recovery/objstore/stall_test.go":     onlyInBubbles,
