@@ -38,7 +38,8 @@ func TestCompactsByItself(t *testing.T) {
 	defer pause.Stop()
 	for i := range 10 {
 		at := put(i + 2)
-		if _, err := kv.Compact(within(t), at, clientv3.WithCompactPhysical()); err != nil {
+		_, err := kv.Compact(within(t), at, clientv3.WithCompactPhysical())
+		if err != nil && err != rpctypes.ErrCompacted { // the member's own compaction may have come first
 			t.Fatalf("compact to %d: %v", at, err)
 		}
 		if r, err := kv.Get(within(t), "key", clientv3.WithRev(at)); err != nil || string(r.Kvs[0].Value) != fmt.Sprint(i+2) {

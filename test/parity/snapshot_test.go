@@ -32,7 +32,8 @@ import (
 // roles, and a compaction in the middle.
 func makeHistory(t *testing.T, conn *grpc.ClientConn, seed uint64) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	// The limit is for 600 synced writes in a row, on a disk that other tests keep busy.
+	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Minute)
 	defer cancel()
 	kv, leases, users := pb.NewKVClient(conn), pb.NewLeaseClient(conn), pb.NewAuthClient(conn)
 	must := func(_ any, err error) {

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -105,6 +106,10 @@ func TestBlobSpace(t *testing.T) {
 		mustAll(t, db.Delete(filledKey(i), pebble.NoSync))
 	}
 	mustAll(t, reclaim(t, db))
+	// Pebble's own readers, such as that of the tables' statistics, can keep replaced files for a moment.
+	for deadline := time.Now().Add(time.Minute); disk.used() > full*6/10 && time.Now().Before(deadline); {
+		time.Sleep(time.Millisecond)
+	}
 	db.TestOnlyWaitForCleaning()
 	if used, said := disk.used(), int64(db.Usage()); used > full*6/10 || said < used*9/10 || said > used*11/10 {
 		t.Errorf("%d of %d bytes are left, and the store says %d", used, full, said)
