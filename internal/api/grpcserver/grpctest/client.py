@@ -6,6 +6,7 @@ import threading
 import grpc
 
 address = sys.argv[1]
+reference = sys.argv[2] == 'true'
 SERVICE = '/grpc.testing.TestService/'
 
 
@@ -79,7 +80,9 @@ with channel(grpc_max_receive_message_length=-1) as c:
     check('a stream without messages', list(duplex(iter(()), timeout=10)), [])
     check('a stream', len(list(duplex(iter([b'\x12\x02\x08\x05'] * 100), timeout=10))), 100)
     e = error(lambda: list(wait(iter([b'']), timeout=0.05)))
-    check('a deadline', e.code(), grpc.StatusCode.DEADLINE_EXCEEDED)
+    # grpc-go resets the call at its deadline, which can reach the client before its own timer fires.
+    if not (reference and e.code() == grpc.StatusCode.CANCELLED):
+        check('a deadline', e.code(), grpc.StatusCode.DEADLINE_EXCEEDED)
     waiting = wait(iter([b'']))
     waiting.cancel()
     check('a cancelled call', error(lambda: next(waiting)).code(), grpc.StatusCode.CANCELLED)

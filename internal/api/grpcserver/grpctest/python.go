@@ -3,6 +3,7 @@ package grpctest
 import (
 	_ "embed"
 	"os/exec"
+	"strconv"
 	"strings"
 	"testing"
 )
@@ -19,7 +20,8 @@ func (s Subject) python(t *testing.T) {
 		t.Skipf("this needs %s with the package grpc (Debian: apt install python3-grpcio): %v\n%s", python, err, words)
 	}
 	server := s.start(t, Settings{})
-	output, err := exec.CommandContext(t.Context(), python, "-c", clientOfC, server.address).CombinedOutput()
+	client := exec.CommandContext(t.Context(), python, "-c", clientOfC, server.address, strconv.FormatBool(s.Reference))
+	output, err := client.CombinedOutput()
 	if err != nil || strings.TrimSpace(string(output)) != "served" {
 		t.Errorf("%v\n%s", err, output)
 	}
