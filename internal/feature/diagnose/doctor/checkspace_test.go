@@ -1,0 +1,36 @@
+package doctor
+
+import (
+	"testing"
+
+	"holdfast/internal/holdfastpb"
+)
+
+// A forecast below the horizon of a day is a finding, with the time that is left.
+func TestSpaceForecast(t *testing.T) {
+	t.Parallel()
+	c := model{{id: 1, running: true, index: 10}}
+	o := c.overview(c[0])
+	endpoint := o.Members[0].Member.ClientUrls[0]
+	findings := func(disk, quota string) []Finding {
+		o.Members[0].Metrics = `holdfast_space_left_seconds{limit="disk"} ` + disk + "\n" +
+			`holdfast_space_left_seconds{limit="quota"} ` + quota + "\n"
+		return Summarize(o, nil).Findings
+	}
+	absent(t, findings("86400", "86400"), "disk-filling", "quota-filling")
+	expect(t, findings("600", "86400"), "disk-filling",
+		"At its current rate, the disk of "+endpoint+" is full in about 10 minutes.")
+	expect(t, findings("86400", "7200"), "quota-filling",
+		"At its current rate, the member at "+endpoint+" reaches its quota in about 2.0 hours.")
+}
+
+// The prefix that a member has named is a finding.
+func TestGrowingPrefix(t *testing.T) {
+	t.Parallel()
+	f, r := &facts{}, &findingList{}
+	f.checkGrowth(r)
+	absent(t, r.findings, "growing-prefix")
+	f.growth = &holdfastpb.KeyGrowth{Name: []byte("/leak/"), Bytes: 30_000_000}
+	f.checkGrowth(r)
+	expect(t, r.findings, "growing-prefix", "Space is short, and /leak/ has recently grown most: by about 30 MB.")
+}
