@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -109,6 +110,10 @@ func listNewest(t *testing.T, db *DB, next func(*pebble.Iterator) bool) ([]strin
 
 // Whichever read of a scan goes wrong, NextPrefix skips no key. Pebble's own method does.
 func TestNextPrefixWithFailedReads(t *testing.T) {
+	race := debug.BuildSetting{Key: "-race", Value: "true"}
+	if build, ok := debug.ReadBuildInfo(); ok && slices.Contains(build.Settings, race) {
+		t.Skip("by design: with the race detector, an assertion of Pebble panics at the bug that this test provokes")
+	}
 	disk, want := storeWithRangeDeletions(t)
 	// A memtable has a key within each range. The scan returns it before it meets the error that Pebble has put off.
 	var recent [][]byte
