@@ -10,14 +10,6 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-)
-
-// A light client begins a put at every lightStep, whether or not the last one is answered.
-const (
-	lightStep    = 50 * time.Millisecond
-	lightTimeout = 5 * time.Second
 )
 
 // floodResult is what a flood has done to a light client.
@@ -91,7 +83,7 @@ func (t *trial) besideFlood(ctx context.Context, f flood, members int) (r floodR
 	if err != nil {
 		return r, err
 	}
-	r.waits, r.failure = lightPuts(ctx, light, t.scale.Careless.Lasting)
+	r.waits, r.failure = lightPuts(ctx, c.members[0], t.scale.Careless.Lasting)
 	r.accepted = stop()
 	r.after, err = lightPut(ctx, light)
 	r.failure = cmp.Or(r.failure, err)
@@ -135,24 +127,4 @@ func (f flood) start(ctx context.Context, members []*server, s carelessScale) (s
 		})
 	}
 	return stop, nil
-}
-
-func lightPuts(ctx context.Context, conn *grpc.ClientConn, lasting time.Duration) ([]time.Duration, error) {
-	waits := make([]time.Duration, lasting/lightStep)
-	failures := make([]error, len(waits))
-	var running sync.WaitGroup
-	for i := range waits {
-		running.Go(func() { waits[i], failures[i] = lightPut(ctx, conn) })
-		time.Sleep(lightStep)
-	}
-	running.Wait()
-	return waits, cmp.Or(failures...)
-}
-
-func lightPut(ctx context.Context, conn *grpc.ClientConn) (time.Duration, error) {
-	ctx, cancel := context.WithTimeout(ctx, lightTimeout)
-	defer cancel()
-	began := time.Now()
-	_, err := pb.NewKVClient(conn).Put(ctx, &pb.PutRequest{Key: []byte("/light"), Value: []byte("v")})
-	return time.Since(began), err
 }

@@ -66,7 +66,7 @@ func main() {
 	}
 }
 
-// serveIfAsked does not return if the arguments make this program a server.
+// serveIfAsked does not return if the arguments make this program a server or a light client.
 func serveIfAsked() {
 	if len(os.Args) < 2 {
 		return
@@ -74,6 +74,12 @@ func serveIfAsked() {
 	switch os.Args[1] {
 	case etcdCommand:
 		os.Exit(serveEtcd(os.Args[2:]))
+	case lightCommand:
+		if err := runLightClient(os.Args[2:]); err != nil {
+			fmt.Fprintln(os.Stderr, err)
+			os.Exit(1)
+		}
+		os.Exit(0)
 	case floorCommand:
 		fmt.Fprintln(os.Stderr, serveFloor(os.Args[2:]))
 		os.Exit(1)
