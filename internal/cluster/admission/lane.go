@@ -36,7 +36,7 @@ type flow[T any] struct {
 
 // newLane returns a lane that admits one scan at a time until it has timed some.
 func newLane[T any]() lane[T] {
-	return lane[T]{flows: map[uint64]*flow[T]{}, window: backlog, scanWork: backlog}
+	return lane[T]{flows: map[uint64]*flow[T]{}, window: leastWindow, scanWork: backlog}
 }
 
 // flowOf returns the flow of a connection, and creates it if there is none.

@@ -30,26 +30,34 @@ type client struct {
 
 type write struct {
 	Ticket[*write]
-	client        *client
-	sent, applied time.Duration
+	client                   *client
+	sent, committed, applied time.Duration
 }
 
 const warmUp, runTime = 2 * time.Second, 12 * time.Second
 
-// simulate runs a model of a cluster: three queues, a log that commits after a round trip, and one applier.
+// A link returns when a write is committed that enters the log now.
+type link func(now time.Duration, size int) time.Duration
+
 func simulate(roundTrip time.Duration, clients ...*client) {
+	simulateOver(func(now time.Duration, _ int) time.Duration { return now + roundTrip }, clients...)
+}
+
+// simulateOver runs a model of a cluster: three queues, a log that commits over a link, and one applier.
+func simulateOver(commit link, clients ...*client) {
 	queues := []*Queue[*write]{NewQueue[*write](), NewQueue[*write](), NewQueue[*write]()}
 	var log []*write
 	var now, applierFree time.Duration
 	var connections uint64
 	appendToLog := func(w *write) {
-		applierFree = max(applierFree, now+roundTrip) + w.client.cost
+		w.committed = commit(now, w.size)
+		applierFree = max(applierFree, w.committed) + w.client.cost
 		w.applied, log = applierFree, append(log, w)
 	}
 	for ; now < runTime; now += ms {
 		for ; len(log) > 0 && log[0].applied <= now; log = log[1:] {
 			w, c := log[0], log[0].client
-			queues[c.member].Applied(&w.Ticket, c.cost, w.admitted+roundTrip, now)
+			queues[c.member].Applied(&w.Ticket, c.cost, w.committed, now)
 			queues[c.member].Remove(&w.Ticket)
 			c.pending--
 			if now > warmUp {
@@ -125,6 +133,49 @@ func TestAloneGetsEverything(t *testing.T) {
 				t.Errorf("%s, round trip %v: the applier worked %v of %v", name, roundTrip, c.worked, runTime-warmUp)
 			}
 		}
+	}
+}
+
+// A client that is alone gets the whole cluster back when a link becomes slow during its flood.
+func TestLinkBecomesSlow(t *testing.T) {
+	c := floods["large puts"]
+	simulateOver(func(now time.Duration, _ int) time.Duration {
+		if now < warmUp {
+			return now + ms
+		}
+		return now + 150*ms
+	}, &c)
+	if c.worked < (runTime-warmUp)*2/3 {
+		t.Errorf("the applier worked %v of %v", c.worked, runTime-warmUp)
+	}
+}
+
+// The backlog stays short in a cluster that is four times slower than expected, with floods at all members.
+func TestSlowCluster(t *testing.T) {
+	all := []*client{{size: 100, cost: ms / 100, concurrency: 100, pause: 50 * ms}}
+	for member := range 3 {
+		all = append(all, &client{member: member, size: 1e6, cost: 20 * ms, concurrency: 200})
+	}
+	if simulate(2*ms, all...); all[0].longest > 150*ms {
+		t.Errorf("the light client waited %v", all[0].longest)
+	}
+}
+
+// Floods that begin one after the other at three members do not keep raising each other's windows over a narrow link.
+// Each takes the backlog of the earlier ones for the latency of the link, so it doubles a few times.
+func TestMembersDoNotOutbid(t *testing.T) {
+	all := []*client{{size: 100, cost: ms / 100, concurrency: 100, pause: 50 * ms}}
+	for member := range 3 {
+		begins := time.Duration(member) * 2 * time.Second
+		all = append(all, &client{member: member, size: 100_000, cost: ms / 10, concurrency: 5000, next: begins})
+	}
+	var linkFree time.Duration
+	simulateOver(func(now time.Duration, size int) time.Duration {
+		linkFree = max(linkFree, now) + time.Duration(size)*10*time.Nanosecond
+		return linkFree + ms
+	}, all...)
+	if all[0].longest > 500*ms {
+		t.Errorf("the light client waited %v", all[0].longest)
 	}
 }
 
