@@ -104,7 +104,11 @@ func (r *executor) evalCompare(c *command.Compare) bool {
 			found, holds = true, satisfies(c, row)
 		}
 	} else {
-		r.reader.Each(c.Interval, func(row mvcc.Row) bool {
+		each := r.reader.EachHead
+		if c.Target == command.CompareValue {
+			each = r.reader.Each
+		}
+		each(c.Interval, func(row mvcc.Row) bool {
 			found, holds = true, satisfies(c, row)
 			return holds
 		})

@@ -2,9 +2,11 @@ package mvcc
 
 import (
 	"bytes"
+	"context"
 	"math"
 
 	"holdfast/internal/state/command"
+	"holdfast/internal/storage/store"
 )
 
 // rangeCounts remembers the number of keys in segments of the key space, as earlier scans found them. A gap is a part
@@ -82,6 +84,27 @@ func (q *query) countByScan(from, to []byte, maxKeys int64) (keys int64, complet
 	}
 	q.rangeCounts.insert(q.segments, to, q.scan.rev)
 	return keys, true, nil
+}
+
+// count returns the number of keys in iv, with the writes of w, which must not have overflowed. It counts the published
+// keys as a reader does, usually without a scan, and adds what w has created and deleted.
+func (w *Writer) count(iv command.Interval) int64 {
+	// The versions at w.base need no snapshot. Only w could publish a compaction beyond that revision.
+	it, err := openVersions(w.store.db.DB, iv)
+	store.Must("count keys", err)
+	how := readOptions{budget: w.store.budget, throttle: new(scanThrottle)}
+	r := command.Range{Interval: iv, CountOnly: true}
+	published, err := w.store.read(context.Background(), r, it, w.base, w.base, how)
+	store.Must("count keys", err)
+	published.Release()
+
+	count := published.Count
+	for _, d := range w.deltas {
+		if iv.Contains([]byte(d.key)) {
+			count += d.by
+		}
+	}
+	return count
 }
 
 // Estimate returns the approximate size of the answer to r, as far as it is known without reading.

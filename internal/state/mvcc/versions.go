@@ -124,7 +124,7 @@ func (v *View) EachKey(ctx context.Context, iv command.Interval, rev ident.Revis
 		return err
 	}
 	var failed error
-	err = v.each(ctx, iv, rev, func(row Row) bool {
+	err = v.each(ctx, iv, rev, copyRow, func(row Row) bool {
 		failed = visit(row)
 		return failed == nil
 	})

@@ -13,12 +13,14 @@ import (
 )
 
 // Reader is the source that a transaction reads from: the Writer of its batch, or a View if the
-// transaction only reads. Get and Each panic with a store.Failure if the store fails.
+// transaction only reads. Get, Each and EachHead panic with a store.Failure if the store fails.
 type Reader interface {
 	Revision() ident.Revision
 	Compacted() ident.Revision
 	Get(key []byte) (Row, bool)
 	Each(iv command.Interval, visit func(Row) bool)
+	// EachHead is a cheaper Each. A row may lack its value, and is valid only until visit returns.
+	EachHead(iv command.Interval, visit func(Row) bool)
 	Range(r command.Range) (Answer, error)
 	// Fits returns ErrAnswerTooLarge if an answer of n bytes exceeds the budget for all answers together.
 	Fits(n int) error
@@ -179,35 +181,45 @@ func (v *View) open(iv command.Interval) (*pebble.Iterator, error) {
 
 // rowAt returns a copy of the row that key had at rev, or the zero Row.
 func (v *View) rowAt(key []byte, rev ident.Revision) (found Row, err error) {
-	err = v.each(context.Background(), command.NewInterval(key, nil), rev, func(r Row) bool {
+	err = v.each(context.Background(), command.NewInterval(key, nil), rev, copyRow, func(r Row) bool {
 		found = r
 		return false
 	})
 	return found, err
 }
 
-// each calls visit for the rows that the keys of iv had at rev, until it returns false. The rows are copies.
-func (v *View) each(ctx context.Context, iv command.Interval, rev ident.Revision, visit func(Row) bool) error {
+// each calls visit for the rows that the keys of iv had at rev, until it returns false.
+func (v *View) each(ctx context.Context, iv command.Interval, rev ident.Revision, read readRow,
+	visit func(Row) bool) error {
 	it, err := v.open(iv)
 	if err != nil {
 		return err
 	}
 	defer it.Close()
-	return visitRows(ctx, &scan{it: storeCursor{it}, rev: rev}, visit)
+	return visitRows(ctx, &scan{it: storeCursor{it}, rev: rev}, read, visit)
 }
 
-// visitRows calls visit with a copy of each row of a scan, until visit returns false.
-func visitRows(ctx context.Context, s *scan, visit func(Row) bool) error {
+// readRow returns the current row of a scan. It is copyRow or Store.head.
+type readRow func(*scan) (Row, error)
+
+// copyRow returns a whole row that stays valid when the scan moves.
+func copyRow(s *scan) (Row, error) {
+	row, err := s.row()
+	row.Encoded = append([]byte(nil), row.Encoded...)
+	return row, err
+}
+
+// visitRows calls visit with each row of a scan, until visit returns false.
+func visitRows(ctx context.Context, s *scan, read readRow, visit func(Row) bool) error {
 	steps := 0
 	for ok := s.first(); ok; ok = s.next() {
 		if steps++; steps%1024 == 0 && ctx.Err() != nil {
 			return ctx.Err()
 		}
-		row, err := s.row()
+		row, err := read(s)
 		if err != nil {
 			return err
 		}
-		row.Encoded = append([]byte(nil), row.Encoded...)
 		if !visit(row) {
 			return nil
 		}
@@ -234,7 +246,11 @@ func (r viewReader) Get(key []byte) (Row, bool) {
 }
 
 func (r viewReader) Each(iv command.Interval, visit func(Row) bool) {
-	store.Must("read an interval of keys", r.view.each(r.ctx, iv, r.view.revision, visit))
+	store.Must("read an interval of keys", r.view.each(r.ctx, iv, r.view.revision, copyRow, visit))
+}
+
+func (r viewReader) EachHead(iv command.Interval, visit func(Row) bool) {
+	store.Must("read an interval of keys", r.view.each(r.ctx, iv, r.view.revision, r.view.store.head, visit))
 }
 
 func (r viewReader) Range(q command.Range) (Answer, error) { return r.view.Range(r.ctx, q) }

@@ -555,14 +555,19 @@ func (c batchCursor) Close() error                 { c.Iter.Close(); return nil 
 
 // Each calls visit for the latest version of every key in iv, including writes by w, in key order
 // until visit returns false. visit must not write.
-func (w *Writer) Each(iv command.Interval, visit func(Row) bool) {
+func (w *Writer) Each(iv command.Interval, visit func(Row) bool) { w.each(iv, copyRow, visit) }
+
+// EachHead implements Reader.
+func (w *Writer) EachHead(iv command.Interval, visit func(Row) bool) { w.each(iv, w.store.head, visit) }
+
+func (w *Writer) each(iv command.Interval, read readRow, visit func(Row) bool) {
 	if iv.Empty() {
 		return
 	}
 	lower, upper := bounds(iv)
 	s := w.scan(lower, upper, latest)
 	defer s.it.Close()
-	store.Must("read an interval of keys", visitRows(context.Background(), s, visit))
+	store.Must("read an interval of keys", visitRows(context.Background(), s, read, visit))
 }
 
 // Range answers r as the current command sees the store, including its own writes and the revisions of earlier commands
@@ -585,6 +590,10 @@ func (w *Writer) Range(r command.Range) (Answer, error) {
 	}
 	if r.Interval.Empty() {
 		return Answer{Revision: head}, nil
+	}
+	if r.CountOnly && rev == head && !w.overflowed {
+		count := w.count(r.Interval)
+		return Answer{Body: appendTail(nil, false, count), Revision: head, Count: count}, nil
 	}
 	lower, upper := bounds(r.Interval)
 	s := w.scan(lower, upper, rev)
