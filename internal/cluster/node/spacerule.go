@@ -20,8 +20,8 @@ const (
 	slackLevels = 4
 	// Pauses begin to shrink when garbage takes calmShare of the allowance, and are gone at urgentShare. The rest is for
 	// the copies that merges make, and for what is written until they end.
-	calmShare   = 0.1
-	urgentShare = 0.3
+	calmShare   = 0.2
+	urgentShare = 0.35
 	// retainedMemory is the time in which the allowance follows two thirds of a fall in retained data. A compaction
 	// makes much garbage at once, but takes no more disk space than before. That is no reason to delay writes.
 	retainedMemory = time.Minute
@@ -76,8 +76,8 @@ func (r *spaceReading) lastingPinned() int64 {
 // Without urgency the reclaimer works one part in reclaimShare of the time. It may save up its share of reclaimWindow,
 // and never pauses for longer than maxReclaimPause.
 const (
-	reclaimShare    = 20
-	reclaimWindow   = 2 * time.Minute
+	reclaimShare    = 40
+	reclaimWindow   = 4 * time.Minute
 	maxReclaimPause = 30 * time.Second
 )
 

@@ -17,7 +17,7 @@ func TestUrgency(t *testing.T) {
 		want           float64
 	}{
 		{"little garbage", 850, 50, false, 0},
-		{"a fifth of the allowance", 1000, 200, false, 0.5},
+		{"a quarter of the allowance", 1050, 250, false, 0.33},
 		{"half of the allowance", 1300, 500, false, 1},
 		{"garbage that compresses well", 500, 900, false, 0},
 		{"space that no work would free", 2000, 0, false, 0},
@@ -47,10 +47,13 @@ func TestUrgencyAfterCompaction(t *testing.T) {
 func TestTimeBudget(t *testing.T) {
 	var b timeBudget
 	now := time.Hour
-	for _, c := range []struct{ work, pause time.Duration }{{6, 0}, {1, 13}, {1, 19}, {600, 30}, {1, 19}} {
-		pause := b.spend(now, now+c.work*time.Second)
-		if now += c.work*time.Second + pause; pause != c.pause*time.Second {
-			t.Errorf("%d s of work are followed by a pause of %v", c.work, pause)
+	steps := []struct{ work, pause time.Duration }{
+		{6000, 0}, {500, 13_500}, {500, 19_500}, {600_000, 30_000}, {500, 19_500},
+	}
+	for _, c := range steps {
+		pause := b.spend(now, now+c.work*time.Millisecond)
+		if now += c.work*time.Millisecond + pause; pause != c.pause*time.Millisecond {
+			t.Errorf("%d ms of work are followed by a pause of %v", c.work, pause)
 		}
 	}
 }
