@@ -61,10 +61,12 @@ var (
 		{"compare and put", usual, 100, (*dataset).update},
 		{"delete prefix", fromIndex, 1, func(d *dataset) error { return d.remove("/bench/") }},
 	}
-	// inlineWorkloads scan keys whose values are just too small for blob files.
-	inlineWorkloads = []workload{
+	// scanWorkloads scan keys whose values are a little too small for blob files, or just large enough.
+	scanWorkloads = []workload{
 		{"load", usual, 1, func(d *dataset) error { return d.put("/bench/", d.keys, 0) }},
 		{"keys only", fromIndex, often, ranging(&pb.RangeRequest{KeysOnly: true})},
+		{"list a quarter", usual, often, ranging(&pb.RangeRequest{RangeEnd: []byte("/bench/4")})},
+		{"get", usual, often, (*dataset).get},
 		{"put and count", fromIndex, 10, (*dataset).putAndCount},
 		{"delete prefix", fromIndex, 1, func(d *dataset) error { return d.remove("/bench/") }},
 		{"list deleted keys", fromIndex, 10, calling("KV/Range", everything())},
@@ -131,7 +133,8 @@ func costRows() []row {
 			row{name: "cost-" + name, measure: costs(workloads, divisor, sizes), extra: true})
 	}
 	add("1kB", valueWorkloads, 1, 1000)
-	add("6kB", inlineWorkloads, 1, 6000)
+	add("3kB", scanWorkloads, 1, 3000)
+	add("6kB", scanWorkloads, 1, 6000)
 	add("100kB", valueWorkloads, 1, 100_000)
 	add("1400kB", valueWorkloads, 1, 1_400_000)
 	add("mixed", valueWorkloads, 1, 100, 300, 300, 1000, 1000, 4000, 60_000)

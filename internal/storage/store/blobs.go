@@ -24,7 +24,7 @@ import (
 
 const (
 	// LargeValueBytes is the size from which a value goes into a blob file.
-	LargeValueBytes = 8 << 10
+	LargeValueBytes = 4 << 10
 	// blobDepth is how many blob files may have values of one key range. A merge that finds more copies the values.
 	// Copying pays only for small files, so one more is allowed for each bytesPerDepth of the values that are in use.
 	blobDepth     = 48

@@ -145,7 +145,7 @@ func TestBlobLostWhileOpen(t *testing.T) {
 func TestUnfinishedBlobIsRemoved(t *testing.T) {
 	disk := newSmallDisk(1 << 40)
 	db := withLargeValues(t, disk)
-	disk.size.Store(disk.used() + 2<<20)
+	disk.size.Store(disk.used() + 256*LargeValueBytes) // less than a copy of the values
 	mustAll(t, db.Set(filledKey(0), largeValue(0), pebble.NoSync), db.deleteRangeKeys(allKeys), db.Flush())
 	before := blobNames(db)
 	if err := db.Compact(t.Context(), firstKey, lastKey, false); !errors.Is(err, ErrNoRoom) {
