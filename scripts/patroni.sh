@@ -9,11 +9,7 @@ set -euo pipefail
 if [ "${1:-}" != inside ]; then
 	cd "$(dirname "$0")/.."
 	[ "$(id -u)" = 0 ] || { echo "This needs root: PostgreSQL gets a user and a network of its own." >&2; exit 1; }
-	if ! command -v patroni >/dev/null; then
-		export DEBIAN_FRONTEND=noninteractive
-		apt-get update -qq
-		apt-get install -y -qq --no-install-recommends patroni postgresql >/dev/null
-	fi
+	scripts/packages.sh iproute2 patroni postgresql
 	work=$(mktemp -d)
 	trap 'rm -rf "$work"' EXIT
 	go build -o "$work/holdfast" ./cmd/holdfast

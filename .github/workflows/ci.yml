@@ -40,13 +40,17 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [kube-storage, etcd-robustness, etcd-migration, upgrade, s3, fuzz, simulation, api-simulation, endurance,
-          month]
+        # docs/dev/longer-runs.md says why the remaining targets of the Makefile are not scheduled.
+        target: [
+          race, fuzz, disk-faults, simulation, api-simulation, chaos, soak, month, endurance, archive-damage,
+          self-healing, upgrade, planted-bugs, parity, etcd-migration, etcd-e2e, etcd-robustness, kube-storage,
+          kube-nospace, kube-load, patroni, client-faults, proxies, s3, overload, low-memory]
     container:
       image: golang:1.26-bookworm
       options: --privileged --init
     env:
       GOTOOLCHAIN: auto # Kubernetes 1.38 needs Go 1.27
+      CRASH_COUNT: 2 # each week has new seeds
       ENDURANCE_WITH: previous etcd
       ENDURANCE_MEGABYTES: 4 # at the default rate, 0.4.0 could fill the runner's disk
     steps:
@@ -54,7 +58,18 @@ jobs:
         with:
           fetch-depth: 0 # upgrades start from earlier releases
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - run: make ${{ matrix.target }}
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          micromamba-binary-path: /usr/local/bin/micromamba
+          init-shell: none
+      - name: Install the programs without which tests are skipped
+        run: |
+          scripts/packages.sh caddy curl etcd-client etcd-server haproxy openssl procps
+          scripts/clients.sh
+          go install -C test/h2spec tool
+      - if: matrix.target == 'kube-load'
+        run: scripts/kubernetes.sh
+      - run: scripts/scheduled.sh ${{ matrix.target }}
       - if: failure() && matrix.target == 'fuzz'
         uses: actions/upload-artifact@v4
         with:
@@ -93,7 +108,7 @@ jobs:
           for pid in 1 $$; do echo $pid >/sys/fs/cgroup/init/cgroup.procs; done
           for name in $(cat /sys/fs/cgroup/cgroup.controllers); do echo +$name >/sys/fs/cgroup/cgroup.subtree_control; done
           git config --global --add safe.directory /src
-          make ${{ matrix.target }} </dev/null
+          scripts/scheduled.sh ${{ matrix.target }} </dev/null
           END
 
   vulnerabilities:
