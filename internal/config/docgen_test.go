@@ -14,16 +14,16 @@ import (
 
 // essentials are the settings at the beginning of the page, with their purposes.
 var essentials = []struct{ name, use string }{
-	{"name", "this member's name, unique in its cluster"},
+	{"peers", "the addresses of all members; each member takes its name and its URLs from this list"},
+	{"secret-file", "the cluster's secret, from which the members issue their TLS certificates"},
 	{"data-dir", "where the data is"},
-	{"listen-client-urls", "where this member listens for clients"},
-	{"advertise-client-urls", "the address that clients on other machines use"},
-	{"listen-peer-urls", "where this member listens for other members"},
-	{"initial-advertise-peer-urls", "the address that other members use"},
-	{"initial-cluster", "the members of a new cluster"},
-	{"initial-cluster-token", "distinguishes the new cluster from your other clusters"},
 	{"auto-compaction-retention", "how much history is kept; without it, history is never compacted"},
-	{"cert-file", "TLS for clients, together with `--key-file`"},
+	{"initial-cluster-state", "set it to `existing` after the first start, so that empty members form no new cluster"},
+	{"listen-metrics-urls", "where this member serves metrics and health checks"},
+	{"archive", "the directory or bucket that receives every change, for restores to a time"},
+	{"encryption-key", "the master key for encryption at rest; give it at the first start"},
+	{"listen-client-urls", "where this member listens for clients; `--peers` changes the default"},
+	{"advertise-client-urls", "the address that clients on other machines use; `--peers` changes the default"},
 }
 
 // topics describes each section for the table of contents.
@@ -51,6 +51,9 @@ go test ./internal/config -run TestDocumentIsCurrent -rewrite
 # Configuration
 
 ## The ten settings that matter
+
+[Install a cluster](operations/install.md) shows the usual values. You can also form a cluster
+[with etcd's flags](operations/cluster.md#with-etcds-flags).
 
 | setting | use | default |
 |---|---|---|
@@ -102,8 +105,7 @@ flags:
 - A key without a value, or with ` + "`null` or `~`" + `, counts as absent.
 - Lists are YAML lists, or comma-separated strings.
 - A string means what you typed, with or without quotes: ` + "`name: 010` is 010, not 8, and `name: no`" + ` is
-  no. Release 0.1.0 read such strings differently; [operations/upgrade.md](operations/upgrade.md)
-  says what that means for their data.
+  no.
 - Numbers and bools are read as in YAML: ` + "`1_000` is 1000, and `no`" + ` is false.
 - A duration is written ` + "`5s`" + `. A bare number is in nanoseconds, as in etcd.
 - The file is UTF-8 or UTF-16, with any line endings, and has at most 4 MiB.

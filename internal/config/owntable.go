@@ -115,7 +115,10 @@ func (c *Config) holdfastSettings() []Setting {
 		number(&c.MaxSnapshotsSending, "max-snapshots-sending", "2").between(1, 64).
 			help("How many members may receive a snapshot from this member at the same time."),
 		word(&c.GRPCServer, "grpc-server", "fast").oneOf("fast", "grpc-go").
-			help("The gRPC server for clients. fast is Holdfast's own, which needs a fraction of the CPU time. grpc-go is the usual one in Go. Reverse proxies that offer both HTTP/1.1 and HTTP/2 over TLS always get fast."),
+			help("The gRPC server for clients. fast is Holdfast's own, which needs a fraction of the CPU time. "+
+				"grpc-go is the usual one in Go. It builds each response whole in memory, so --answer-budget-bytes "+
+				"then limits every list. Reverse proxies that offer both HTTP/1.1 and HTTP/2 over TLS always get "+
+				"fast."),
 		boolean(&c.TurnClientsAway, "turn-clients-away", "true").
 			help("While this member's disk stalls or its links to the others are cut, send etcd's Go client and Patroni to another member. With false their calls wait and time out, like those of other clients, and as in etcd."),
 		boolean(&c.Dictionaries, "dictionaries", "true").
