@@ -74,7 +74,8 @@ func TestSmallWritesOverQuota(t *testing.T) {
 		time.Sleep(65 * time.Second)
 		expectPuts(c, follower, 1, nil)
 
-		raise := &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, MemberID: follower.ID(), Alarm: pb.AlarmType_NOSPACE}
+		raise := &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, MemberID: follower.ID(),
+			Alarm: pb.AlarmType_NOSPACE}
 		if _, err := pb.NewMaintenanceClient(culprit.ActiveConnection()).Alarm(t.Context(), raise); err != nil {
 			t.Fatal(err)
 		}

@@ -43,17 +43,17 @@ func (m *Member) bootstrap(ctx context.Context, dir *datadir.Dir) (b wiring.Boot
 	if c.ForceNewCluster && (len(c.InitialCluster) != 1 || c.InitialClusterState == "existing") {
 		return b, fmt.Errorf("--force-new-cluster is set, but %s has no member data to start the cluster from; check --data-dir", c.DataDir)
 	}
-	if err := m.openPeerPorts(); err != nil {
+	if err := m.peerPorts.open(); err != nil {
 		return b, err
 	}
-	if err := m.preparePeerTLS(); err != nil {
+	if err := m.certs.prepareForPeers(); err != nil {
 		return b, err
 	}
 	d, err := survey.Read(dir, nil, false)
 	if err != nil {
 		return b, err
 	}
-	if m.list != nil { // --peers or --peers-file: the answers alone decide
+	if m.place.list != nil { // --peers or --peers-file: the answers alone decide
 		return m.enter(ctx, dir, d)
 	}
 	b.Token = c.InitialClusterToken

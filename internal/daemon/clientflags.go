@@ -26,16 +26,16 @@ func (m *Member) ClientFlags() []string {
 		return flags
 	}
 	if c.SecretFile != "" {
-		if own := cmp.Or(m.trustFile, c.CertFile); own != "" {
+		if own := cmp.Or(m.certs.trustFile, c.CertFile); own != "" {
 			flags = append(flags, "--cacert="+own)
 		}
 		return append(flags, "--secret-file="+c.SecretFile)
 	}
-	flags = append(flags, "--cacert="+cmp.Or(m.trustFile, c.CertFile))
+	flags = append(flags, "--cacert="+cmp.Or(m.certs.trustFile, c.CertFile))
 	if !c.ClientCertificates() {
 		return flags
 	}
-	if c.CertFile == "" || !m.tls.TrustsItself() {
+	if c.CertFile == "" || !m.certs.client.TrustsItself() {
 		return nil
 	}
 	return append(flags, "--cert="+c.CertFile, "--key="+c.KeyFile)

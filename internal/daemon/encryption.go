@@ -21,18 +21,18 @@ const keyInterval = time.Second
 
 // awaitPlugin returns a function that repeats try while the KMS plugin is
 // unavailable, until ctx ends. Meanwhile the member is alive but not ready.
-func (m *Member) awaitPlugin(ctx context.Context) func(try func(context.Context) error) error {
+func (s *startup) awaitPlugin(ctx context.Context) func(try func(context.Context) error) error {
 	return func(try func(context.Context) error) error {
-		defer m.startup.setStep(openingStore, false)
+		defer s.setStep(openingStore, false)
 		for warned := false; ; warned = true {
 			err := try(ctx)
 			if !errors.Is(err, crypt.ErrUnavailable) {
 				return err
 			}
 			if !warned {
-				m.logger.Warn("waiting for the KMS plugin", zap.Error(err))
+				s.logger.Warn("waiting for the KMS plugin", zap.Error(err))
 			}
-			m.startup.setStep("waiting for the KMS plugin to answer: "+err.Error(), true)
+			s.setStep("waiting for the KMS plugin to answer: "+err.Error(), true)
 			if !throttle.Sleep(ctx, keyInterval) {
 				return fmt.Errorf("start: %w: %w", err, ctx.Err())
 			}
@@ -97,9 +97,10 @@ func (m *Member) watchKeys() {
 		return
 	}
 	if dir.Encrypted() {
-		m.background.Go(func() { m.rewrap(m.running, dir, failing) })
+		m.tasks.start(func(ctx context.Context) { m.rewrap(ctx, dir, failing) })
 	} else {
-		m.background.Go(func() { _, _ = m.keys.Keys(m.running) }) // so that keyReport has an answer of a slow plugin
+		// Ask once, so that keyReport has an answer of a slow plugin.
+		m.tasks.start(func(ctx context.Context) { _, _ = m.keys.Keys(ctx) })
 	}
 }
 

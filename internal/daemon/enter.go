@@ -7,13 +7,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
-	"log"
 	"net/http"
 	"net/url"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"go.uber.org/zap"
@@ -23,7 +20,6 @@ import (
 	"holdfast/internal/config"
 	"holdfast/internal/daemon/wiring"
 	"holdfast/internal/holdfastpb"
-	"holdfast/internal/lib/listener"
 	"holdfast/internal/state/machine"
 	"holdfast/internal/storage/datadir"
 )
@@ -41,14 +37,19 @@ const (
 var ErrStillListed = errors.New("it is still listed, so its next start joins the cluster as a new member")
 
 // explainRemoval adds ErrStillListed to the error of a removed member, if that applies.
-func (m *Member) explainRemoval(err error) error {
-	if m.list == nil || !errors.Is(err, ErrRemoved) {
+func (pl *place) explainRemoval(err error) error {
+	if pl.list == nil || !errors.Is(err, ErrRemoved) {
 		return err
 	}
-	if list, _ := m.list.URLs(); !slices.Contains(list, m.listedURL) {
+	if list, _ := pl.list.URLs(); !slices.Contains(list, pl.url) {
 		return err
 	}
 	return fmt.Errorf("%w; %w", err, ErrStillListed)
+}
+
+// surveyClient returns the client that asks other members at their peer ports what they hold.
+func (m *Member) surveyClient() survey.Client {
+	return survey.Client{Dial: m.sockets.dial, TLS: m.certs.peerClientTLS()}
 }
 
 // starter returns the survey.Starter of this start, which asks the other
@@ -57,14 +58,15 @@ func (m *Member) explainRemoval(err error) error {
 func (m *Member) starter(dir *datadir.Dir, list []config.InitialMember) *survey.Starter {
 	c := &m.config
 	s := &survey.Starter{
-		Settings: wiring.SettingsOf(c, list, m.listedURL),
-		Dir:      dir, Network: survey.Client{Dial: m.dial, TLS: m.peerClientTLS()}, Clock: node.SystemClock(),
+		Settings: wiring.SettingsOf(c, list, m.place.url),
+		Dir:      dir, Network: m.surveyClient(), Clock: node.SystemClock(),
 		Obstacle: func(ctx context.Context) error { return wiring.CheckNoArchive(ctx, c, m.fs) },
-		Waiting:  m.waitingFor, Warn: func(why string) { m.logger.Warn(why) },
+		Waiting:  m.startup.waitingFor, Warn: func(why string) { m.logger.Warn(why) },
 	}
-	s.Request = survey.Request{Name: c.Name, URL: m.listedURL, Attempt: s.Attempt, MachineMin: machine.Oldest(), MachineMax: cmp.Or(m.env.MachineMax, machine.Latest())}
-	if m.list != nil {
-		s.List = m.list.URLs
+	s.Request = survey.Request{Name: c.Name, URL: m.place.url, Attempt: s.Attempt, MachineMin: machine.Oldest(),
+		MachineMax: cmp.Or(m.env.MachineMax, machine.Latest())}
+	if m.place.list != nil {
+		s.List = m.place.list.URLs
 	}
 	return s
 }
@@ -73,7 +75,7 @@ func (m *Member) starter(dir *datadir.Dir, list []config.InitialMember) *survey.
 // to found a new cluster. It is for a member that has data or uses --peers. Meanwhile its peer ports tell the
 // others its own state.
 func (m *Member) enter(ctx context.Context, dir *datadir.Dir, d survey.Directory) (b wiring.Bootstrap, err error) {
-	if err := m.preparePeerTLS(); err != nil {
+	if err := m.certs.prepareForPeers(); err != nil {
 		return b, err
 	}
 	defer m.startup.setStep(openingStore, false)
@@ -82,11 +84,11 @@ func (m *Member) enter(ctx context.Context, dir *datadir.Dir, d survey.Directory
 	stopAnnouncing := func() {}
 	defer func() { stopAnnouncing() }() // a member must not say that it is empty once it talks to the others
 	s.Announce = func(status survey.Status) error {
-		if err := m.openPeerPorts(); err != nil {
+		if err := m.peerPorts.open(); err != nil {
 			return err
 		}
 		if announce == nil {
-			announce, stopAnnouncing = m.serveEarly()
+			announce, stopAnnouncing = m.peerPorts.serveEarly()
 		}
 		announce(status)
 		return nil
@@ -96,7 +98,7 @@ func (m *Member) enter(ctx context.Context, dir *datadir.Dir, d survey.Directory
 		return b, err
 	}
 	m.bootstrapped, m.lingers = entry.Action != survey.Serve, entry.Linger
-	b, err = wiring.BootstrapOf(entry, s.Token, m.config.Name, m.listedURL)
+	b, err = wiring.BootstrapOf(entry, s.Token, m.config.Name, m.place.url)
 	if err != nil || b.Members == nil || len(m.config.Follow) == 0 {
 		return b, err
 	}
@@ -110,12 +112,12 @@ func (m *Member) enter(ctx context.Context, dir *datadir.Dir, d survey.Directory
 // watchForOtherClusters looks for another cluster that has started at the listed peer URLs after this member, until ctx ends.
 // It only reports one, because no member can know which cluster has the right data.
 func (m *Member) watchForOtherClusters(ctx context.Context) {
-	s := wiring.SettingsOf(&m.config, m.config.InitialCluster, m.listedURL)
+	s := wiring.SettingsOf(&m.config, m.config.InitialCluster, m.place.url)
 	node.Every(ctx, node.SystemClock(), otherClustersInterval, func() {
-		if s.Listed = m.list != nil; s.Listed {
-			s.Peers, _ = m.list.URLs() // the last good list will do
+		if s.Listed = m.place.list != nil; s.Listed {
+			s.Peers, _ = m.place.list.URLs() // the last good list will do
 		}
-		urls := survey.OtherClusters(ctx, survey.Client{Dial: m.dial, TLS: m.peerClientTLS()}, survey.StatusOf(m.node, m.transport.Met), s)
+		urls := survey.OtherClusters(ctx, m.surveyClient(), survey.StatusOf(m.node, m.transport.Met), s)
 		if before, _ := m.otherClusters.Swap(urls).([]string); len(urls) > len(before) {
 			m.logger.Error("there are two clusters, and clients may write to both: stop the members with the wrong data directory", zap.Strings("other-cluster", urls))
 		}
@@ -130,36 +132,12 @@ func (m *Member) linger(ctx context.Context) error {
 		return nil
 	}
 	select {
-	case <-time.After(time.Until(m.peersOpened.Add(reconnectWindow))):
+	case <-time.After(time.Until(m.peerPorts.opened.Add(reconnectWindow))):
 		return nil
 	case <-m.node.Failed():
 		return m.node.Status().Failed
 	case <-ctx.Done():
 		return fmt.Errorf("start: %w", context.Cause(ctx))
-	}
-}
-
-// serveEarly answers GET /peers at the peer ports before the member exists, with the status that was last
-// passed to announce, until end is called. Without it, the first members of a cluster would wait for each
-// other for ever.
-func (m *Member) serveEarly() (announce func(survey.Status), end func()) {
-	var status atomic.Pointer[survey.Status]
-	early := listener.NewEarly(&http.Server{ReadTimeout: earlyTimeout, WriteTimeout: earlyTimeout, MaxHeaderBytes: 16 << 10, ErrorLog: log.New(io.Discard, "", 0),
-		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if s := status.Load(); s != nil && r.URL.Path == "/peers" {
-				w.Header().Set("Content-Type", "application/json")
-				_ = json.NewEncoder(w).Encode(s)
-				return
-			}
-			http.Error(w, "this member is not part of a cluster yet", http.StatusServiceUnavailable)
-		})})
-	for _, p := range m.peerPorts {
-		p.listener = early.Serve(p.listener, m.peerPortTLS(p), p.plain)
-	}
-	return func(s survey.Status) { status.Store(&s) }, func() {
-		ended, cancel := context.WithCancel(context.Background())
-		cancel()
-		early.End(ended) // closes its connections; the ports stay open
 	}
 }
 
@@ -198,7 +176,7 @@ func (m *Member) admit(ctx context.Context, caller *x509.Certificate, body []byt
 func (m *Member) awaitVote(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, promotionTimeout)
 	defer cancel()
-	for m.list != nil && m.bootstrapped && m.node.Status().Learner && ctx.Err() == nil {
+	for m.place.list != nil && m.bootstrapped && m.node.Status().Learner && ctx.Err() == nil {
 		time.Sleep(20 * time.Millisecond)
 	}
 }
@@ -207,7 +185,7 @@ func (m *Member) awaitVote(ctx context.Context) {
 // of --peers or --peers-file.
 func (m *Member) listedMembers() (ids []uint64) {
 	for _, one := range m.node.Replica.Machine().Members() {
-		if m.list != nil && m.core.Keeper().Lists(one) {
+		if m.place.list != nil && m.core.Keeper().Lists(one) {
 			ids = append(ids, uint64(one.ID))
 		}
 	}
@@ -221,9 +199,9 @@ func (m *Member) reportList(d *holdfastpb.MemberDetails) {
 	for i, path := range d.RemovedFolders {
 		d.RemovedFolders[i] = strings.ToValidUTF8(path, "?")
 	}
-	if m.list != nil {
+	if m.place.list != nil {
 		var err error
-		if d.Peers, err = m.list.URLs(); err != nil {
+		if d.Peers, err = m.place.list.URLs(); err != nil {
 			d.PeersError = strings.ToValidUTF8(err.Error(), "?")
 		}
 	}

@@ -22,7 +22,8 @@ func (m *Member) importEtcd(ctx context.Context) error {
 	}
 	kept, r, err := restore.Convert(ctx, restore.Options{
 		DataDir: c.DataDir, LogDir: c.WALDir, WALDir: c.WALDir, Name: c.Name, Token: c.InitialClusterToken,
-		DirKeys: datadir.KeyOptions{Ring: m.keys, Plain: !c.EncryptDataDir, EmptyFlag: c.EmptyKeyFlag(), Retry: m.awaitPlugin(ctx)},
+		DirKeys: datadir.KeyOptions{Ring: m.keys, Plain: !c.EncryptDataDir, EmptyFlag: c.EmptyKeyFlag(),
+			Retry: m.startup.awaitPlugin(ctx)},
 		Members: []config.InitialMember{{Name: c.Name, PeerURLs: c.InitialAdvertisePeerURLs}},
 	})
 	if err != nil {

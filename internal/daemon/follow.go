@@ -83,10 +83,10 @@ func (m *Member) startFollowing() {
 	}
 	m.follower.Attach(m.node)
 	if len(m.config.Follow) > 0 {
-		m.background.Go(func() { m.promoteFirstMembers(m.running) })
+		m.tasks.start(m.promoteFirstMembers)
 	}
-	m.background.Go(func() {
-		if err := m.follower.Run(m.running); err != nil {
+	m.tasks.start(func(ctx context.Context) {
+		if err := m.follower.Run(ctx); err != nil {
 			m.node.Fail(err)
 		}
 	})

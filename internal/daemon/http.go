@@ -41,9 +41,9 @@ func (m *Member) addHTTPHandlers() error {
 		Conn:         conn,
 		Name:         c.Name,
 		ID:           m.core.Dir().Identity().Member.String(),
-		Hosts:        m.ownHosts(),
+		Hosts:        ownHosts(c),
 		Certificates: c.ClientCertificates(),
-		Naming:       m.naming(),
+		Naming:       m.certs.naming(),
 		Write:        c.BrowserConsole == "write",
 		Cluster:      m.summary,
 		Launch:       m.startCommand,
@@ -64,7 +64,7 @@ func (m *Member) describeConsole() []string {
 	if m.config.BrowserConsole == "off" {
 		return nil
 	}
-	for _, p := range m.ports {
+	for _, p := range m.clientPorts.all {
 		at := p.listener.Addr()
 		if p.kind == ports.OnlyProbes || p.kind == ports.OnlyGRPC || at.Network() == "unix" ||
 			p.kind != ports.OnlyConsole && len(m.config.ListenConsoleURLs) > 0 {

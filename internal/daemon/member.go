@@ -11,10 +11,8 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"net/url"
 	"os"
 	"runtime"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -30,7 +28,6 @@ import (
 	"holdfast/internal/api/server"
 	"holdfast/internal/cluster/discovery"
 	"holdfast/internal/cluster/node"
-	"holdfast/internal/cluster/peerlist"
 	"holdfast/internal/cluster/survey"
 	"holdfast/internal/cluster/transport"
 	"holdfast/internal/config"
@@ -89,64 +86,45 @@ type Environment struct {
 	Spilled         func() // see machine.Options.Spilled
 }
 
-// Member is a running member.
+// Member is a running member. start and shutdown give the order in which its parts begin and end.
 type Member struct {
-	config     Config
-	env        Environment
-	socketMode os.FileMode
-	fs         vfs.FS
-	disk       *pinfs.FS // is fs on a real disk, and otherwise nil
-	logger     *zap.Logger
-	core       *wiring.Member // everything below the server
-	node       *node.Node     // the node of core
-	server     *server.Server
-	record     *record.Record
-	registry   *prometheus.Registry
-	keys       *crypt.Keyring // nil without --encryption-key
+	config   Config // the parts share it; the start completes the name and the URLs
+	env      Environment
+	fs       vfs.FS
+	disk     *pinfs.FS // is fs on a real disk, and otherwise nil
+	logger   *zap.Logger
+	registry *prometheus.Registry
 
-	tls         *tlsconf.Builder // nil if no client port uses TLS
-	trustFile   string           // file that clients need to trust a generated certificate
-	ports       []*port
-	probes      []*port // the ports that already answer during the start
-	startup     startup
-	chosenPorts chosenPorts // for clients
+	// newMember creates these parts.
+	startup     *startup
+	tasks       *tasks
+	place       *place
+	certs       *certificates
+	sockets     *sockets
+	peerPorts   *peerPorts
+	clientPorts *clientPorts
+	record      *record.Record
 
-	bootstrapped bool                 // this start has created the member in an empty directory
-	lingers      bool                 // survey.Verdict.Linger
-	transport    *transport.Transport // to the other members
-	peerPorts    []*port
-	peersOpened  time.Time        // when peerPorts were opened
-	peerTLS      *tlsconf.Builder // nil if no member uses TLS
-	peersServed  sync.WaitGroup
+	// start opens these parts, in this order. After a failed start, the later ones are nil.
+	keys      *crypt.Keyring // nil without --encryption-key
+	follower  *follow.Follower
+	tracing   *tracing             // nil if tracing is disabled
+	transport *transport.Transport // to the other members
+	core      *wiring.Member       // everything below the server
+	node      *node.Node           // the node of core
+	server    *server.Server
 
-	otherClusters atomic.Value // []string: the listed peer URLs at which another cluster runs
-
-	list        *peerlist.Source // nil without --peers and --peers-file
-	listedURL   string           // this member's peer URL in the list
-	listedIP    net.IP           // its host, if that is an address of this machine
-	optionalURL url.URL          // a default client URL without which the member can run
-	waitLogged  struct {         // the last line about what the start waits for
-		at  time.Time
-		why string
-	}
-
-	scratchReserve uint64 // bytes that temporary files leave free on their disk
-
-	overviews singleflight.Group // see overview
-
-	tracing *tracing // nil if tracing is disabled
-
-	follower        *follow.Follower
+	// What the start has found out while it opened the data directory.
+	bootstrapped    bool   // this start has created the member in an empty directory
+	lingers         bool   // survey.Verdict.Linger
 	firstToken      string // of a cluster that this start has made with --follow
 	awaitsPromotion bool   // this start has made the member a learner in such a cluster
+	scratchReserve  uint64 // bytes that temporary files leave free on their disk
 
-	// The goroutines that follow a source, renew certificates, watch revocation lists and keep the data directory's key.
-	background  sync.WaitGroup
-	running     context.Context // ends when they must end
-	stopRunning context.CancelFunc
+	otherClusters atomic.Value       // []string: the listed peer URLs at which another cluster runs
+	overviews     singleflight.Group // see overview
 
-	serving sync.WaitGroup
-	done    chan struct{} // closed when the member has failed or was closed
+	done chan struct{} // closed when the member has failed or was closed
 
 	mu struct {
 		sync.Mutex
@@ -183,41 +161,61 @@ func Start(ctx context.Context, c Config, o Options) (*Member, error) {
 	}
 }
 
-// start opens the parts of a member, waits for its cluster and begins to serve
-// clients. After an error it closes what it has opened.
-func start(ctx context.Context, c Config, o Options) (_ *Member, err error) {
+// newMember connects the parts of a member. It opens no port and no data directory, and starts no goroutine.
+func newMember(c Config, o Options) *Member {
 	m := &Member{
-		config:      c,
-		env:         o.Env,
-		socketMode:  o.SocketMode,
-		fs:          cmp.Or(o.FS, vfs.Default),
-		logger:      cmp.Or(o.Logger, zap.NewNop()),
-		registry:    prometheus.NewRegistry(),
-		done:        make(chan struct{}),
-		chosenPorts: chosenPorts{},
+		config:   c,
+		env:      o.Env,
+		fs:       cmp.Or(o.FS, vfs.Default),
+		logger:   cmp.Or(o.Logger, zap.NewNop()),
+		registry: prometheus.NewRegistry(),
+		tasks:    newTasks(),
+		done:     make(chan struct{}),
 	}
 	if m.fs == vfs.Default {
 		m.disk = pinfs.New()
 		m.fs = m.disk
 	}
 	m.env.Resolver = cmp.Or[discovery.Resolver](m.env.Resolver, net.DefaultResolver)
-	m.running, m.stopRunning = context.WithCancel(context.Background())
 	m.config.Derive()
-	m.record = record.New(m.config.Name)
 	m.config.FitMemory(memlimit.Limit())
+
+	m.record = record.New(m.config.Name)
+	m.startup = &startup{logger: m.logger}
+	m.place = &place{config: &m.config, resolver: m.env.Resolver}
+	m.certs = &certificates{
+		config: &m.config, fs: m.fs, logger: m.logger, tasks: m.tasks,
+		life: cmp.Or(m.env.CertificateLife, time.Duration(m.config.SelfSignedCertValidity)*tlsconf.Year),
+	}
+	m.sockets = &sockets{config: &m.config, env: m.env, mode: o.SocketMode, place: m.place, logger: m.logger}
+	m.peerPorts = &peerPorts{config: &m.config, sockets: m.sockets, certs: m.certs, logger: m.logger}
+	m.clientPorts = &clientPorts{
+		config: &m.config, sockets: m.sockets, certs: m.certs, logger: m.logger, chosen: chosenPorts{},
+	}
+	m.clientPorts.probes.options = server.StartupOptions{
+		Logger: m.logger.Named("server"), Gatherer: m.registry,
+		Awaited: m.startup.describe, Stuck: m.startup.checkStuck,
+	}
+	return m
+}
+
+// start opens the parts of a member, waits for its cluster and begins to serve
+// clients. After an error it closes what it has opened.
+func start(ctx context.Context, c Config, o Options) (_ *Member, err error) {
+	m := newMember(c, o)
 	m.logger.Info("sized the caches and limits from the available memory", zap.Int64("memory-bytes", m.config.MemoryBytes),
 		zap.Int64("answer-budget-bytes", m.config.AnswerBudgetBytes), zap.Int64("max-pending-bytes", m.config.MaxPendingBytes))
 	defer func() {
 		if err != nil {
 			m.shutdown(err)
-			err = explainOwner(m.explainRemoval(err), uint32(os.Geteuid()), m.config.DataDir, m.config.WALDir)
+			err = explainOwner(m.place.explainRemoval(err), uint32(os.Geteuid()), m.config.DataDir, m.config.WALDir)
 		}
 	}()
 	m.registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	if m.keys, err = crypt.Open(m.config.EncryptionKey, m.config.RecoveryKey); err != nil {
 		return nil, err
 	}
-	defer m.reportStartProgress(o.Starting)()
+	defer m.startup.reportProgress(o.Starting)()
 	if err := m.prepare(ctx); err != nil {
 		return nil, err
 	}
@@ -246,14 +244,14 @@ func (m *Member) prepare(ctx context.Context) (err error) {
 	if err := m.findLegacyDirectory(); err != nil {
 		return err
 	}
-	if err := m.loadCertificate(); err != nil {
+	if err := m.certs.loadForClients(); err != nil {
 		return err
 	}
 	if err := m.openFollower(); err != nil {
 		return err
 	}
 	m.startup.setStep(openingStore, false)
-	m.openProbes()
+	m.clientPorts.openProbes()
 	if m.tracing, err = newTracing(&m.config); err != nil {
 		return err
 	}
@@ -274,10 +272,10 @@ func (m *Member) openCore(ctx context.Context, o Options) (err error) {
 		OnApplied:   []func(*machine.Pending){m.recordExpiries},
 		Bootstrap:   func(dir *datadir.Dir) (wiring.Bootstrap, error) { return m.bootstrap(ctx, dir) },
 		Resume:      func(dir *datadir.Dir, d survey.Directory) (wiring.Bootstrap, error) { return m.enter(ctx, dir, d) },
-		Transport:   m.newTransport, AwaitKey: m.awaitPlugin(ctx), Opened: m.useScratch, Canceled: ctx.Err,
+		Transport:   m.newTransport, AwaitKey: m.startup.awaitPlugin(ctx), Opened: m.useScratch, Canceled: ctx.Err,
 	}
-	if m.list != nil {
-		options.Peers, options.ListedURL = m.list.URLs, m.listedURL
+	if m.place.list != nil {
+		options.Peers, options.ListedURL = m.place.list.URLs, m.place.url
 	}
 	if m.core, err = wiring.Open(&m.config, options); err != nil {
 		return m.addRevisions(ctx, err)
@@ -296,22 +294,22 @@ func (m *Member) openCore(ctx context.Context, o Options) (err error) {
 
 // startCore starts the transport, the node and the background tasks.
 func (m *Member) startCore(ctx context.Context) error {
-	if err := m.makeCertificate(); err != nil {
+	if err := m.certs.makeForClients(); err != nil {
 		return err
 	}
-	m.openProbes()
+	m.clientPorts.openProbes() // those with --auto-tls have their certificate only now
 	// The transport must receive messages before the node runs, and the node must run before clients can connect.
 	m.transport.SetHandler(&m.node.Peers)
-	m.servePeers()
+	m.peerPorts.serve(m.transport, m.node.Fail)
 	if err := m.core.Start(ctx, m.fail); err != nil {
 		return err
 	}
-	if err := m.choosePorts(); err != nil {
+	if err := m.clientPorts.choose(); err != nil {
 		return err
 	}
 	m.core.StartTasks()
 	m.startFollowing()
-	m.background.Go(func() { m.watchForOtherClusters(m.running) })
+	m.tasks.start(m.watchForOtherClusters)
 	return nil
 }
 
@@ -368,7 +366,7 @@ func (m *Member) serveClients() error {
 	if !limited {
 		quota = -1 // means no quota, like in etcd; with 0, alerts about the used share would fire
 	}
-	if err := m.openPorts(); err != nil {
+	if err := m.clientPorts.open(); err != nil {
 		return err
 	}
 	tokens, err := access.ParseTokens(c.AuthToken, time.Duration(c.AuthTokenTTL)*time.Second, os.ReadFile)
@@ -398,8 +396,8 @@ func (m *Member) serveClients() error {
 		Metrics:        m.registry,
 		Stats:          m.tracing.handler(),
 		Tokens:         tokens,
-		Naming:         m.naming(),
-		Secured:        m.tls.Track,
+		Naming:         m.certs.naming(),
+		Secured:        m.certs.client.Track,
 		MinLeaseTTL:    minLeaseTTL(c),
 		QuotaBytes:     quota,
 
@@ -410,7 +408,7 @@ func (m *Member) serveClients() error {
 		RepairMember: m.repair,
 		Listed:       m.listedMembers,
 
-		WrapHTTP: jsonapi.NewOrigins(c.CORS, m.ownHosts()).Wrap,
+		WrapHTTP: jsonapi.NewOrigins(c.CORS, ownHosts(c)).Wrap,
 
 		Fail: m.node.Fail,
 	})
@@ -424,13 +422,12 @@ func (m *Member) serveClients() error {
 		return nil, m.repair(ctx, uint64(m.node.MemberID()))
 	})
 	metric.Collect(m.registry, func(r metric.Report) { m.reportFacts(r, quota) })
-	metric.Collect(m.registry, m.reportCertificates)
+	metric.Collect(m.registry, m.certs.reportMetrics)
 	if err := m.addHTTPHandlers(); err != nil {
 		return err
 	}
 	m.recordChanges()
-	m.stopProbes()
-	m.servePorts()
+	m.clientPorts.serve(m.server, m.node.Fail)
 	return nil
 }
 
@@ -444,7 +441,7 @@ func (m *Member) Describe() []string {
 		fmt.Sprintf("At revision %d, %d keys.", m.node.KV().Revision(), m.node.Applied().LiveKeys),
 	}
 	lines = append(lines, m.describePeers()...)
-	lines = append(lines, m.describeTLS()...)
+	lines = append(lines, m.certs.describe()...)
 	return append(lines, m.describeConsole()...)
 }
 
@@ -493,7 +490,7 @@ func (m *Member) fail(err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.mu.err == nil && !m.mu.closed {
-		m.mu.err = m.explainRemoval(err)
+		m.mu.err = m.place.explainRemoval(err)
 		close(m.done)
 	}
 }
@@ -526,9 +523,7 @@ func (m *Member) Close() error {
 	return failed
 }
 
-// shutdown closes all parts and reports whether it has finished in time. The order matters. The server stops before the
-// node that answers its requests. The node transfers its leadership before the connections to the other members are
-// closed, and its goroutines end before the log and the store are closed. The directory is unlocked last.
+// shutdown closes all parts and reports whether it has finished in time. It also works after a failed start.
 func (m *Member) shutdown(failure error) (closed bool) {
 	// The record is closed after the node, so that it has the handover. If a part hangs, it must still get the stop.
 	closeRecord := sync.OnceFunc(func() { m.record.Close(failure) })
@@ -536,17 +531,22 @@ func (m *Member) shutdown(failure error) (closed bool) {
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
+		// Requests and tasks use the node, so they end first.
 		m.stopServing()
-		m.stopRunning()
-		m.background.Wait()
+		m.tasks.stop()
 		if m.follower != nil {
 			m.follower.Close()
 		}
+		// The node transfers its leadership, for which it still needs the transport.
 		if m.core != nil {
 			m.core.Stop()
 		}
 		closeRecord()
-		m.stopTransport()
+		if m.transport != nil {
+			m.transport.Close()
+		}
+		m.peerPorts.close()
+		// No goroutine uses the log or the store any more. Closing them unlocks the directory.
 		if m.core != nil {
 			m.core.Close(failure == nil)
 		}
@@ -571,13 +571,6 @@ func (m *Member) stopServing() {
 		m.server.GracefulStop(ctx)
 		cancel()
 	}
-	m.stopProbes()
-	if m.startup.stop != nil {
-		m.startup.stop()
-	}
-	for _, p := range slices.Concat(m.ports, m.probes) {
-		_ = p.listener.Close() // the server has closed the ones that it served
-	}
-	m.serving.Wait()
+	m.clientPorts.close()
 	m.tracing.close()
 }

@@ -48,7 +48,8 @@ func (m *Member) collectOverview(ctx context.Context) (*holdfastpb.OverviewRespo
 	o := &holdfastpb.OverviewResponse{
 		Members:     make([]*holdfastpb.MemberReport, len(members)),
 		AuthEnabled: m.server.Access.Authenticating(), ClientCertificates: m.config.ClientCertificates(),
-		Archive: m.config.Archive != "", ArchiveKeepSeconds: int64(m.config.ArchiveKeep.Seconds()), PeerList: m.list != nil,
+		Archive: m.config.Archive != "", ArchiveKeepSeconds: int64(m.config.ArchiveKeep.Seconds()),
+		PeerList: m.place.list != nil,
 	}
 	parallel.Each(members, func(i int, other member.Member) { o.Members[i] = m.reportOf(ctx, other) })
 	if ctx.Err() != nil {
@@ -101,8 +102,8 @@ func (m *Member) report(ctx context.Context) ([]byte, error) {
 			d.Certificates = append(d.Certificates, &holdfastpb.MemberCertificate{Peer: peer, NotAfter: b.Certificate().NotAfter.Unix(), Renews: file == ""}) // generated ones are renewed
 		}
 	}
-	add(m.tls, false, m.config.CertFile)
-	add(m.peerTLS, true, m.config.PeerCertFile)
+	add(m.certs.client, false, m.config.CertFile)
+	add(m.certs.peer, true, m.config.PeerCertFile)
 	m.reportList(d)
 	backups, _ := m.record.Backups()
 	for _, at := range backups {

@@ -12,35 +12,36 @@ import (
 	"holdfast/internal/lib/tlsconf"
 )
 
-// preparePeerTLS loads the certificates for connections between members, unless they are loaded.
+// prepareForPeers loads the certificates for connections between members, unless they are loaded.
 // With --peer-auto-tls, it creates one in the data directory, which must be open.
-func (m *Member) preparePeerTLS() (err error) {
-	c := &m.config
-	if m.peerTLS != nil || !m.peersUseTLS() {
+func (cs *certificates) prepareForPeers() (err error) {
+	c := cs.config
+	if cs.peer != nil || !peersUseTLS(c) {
 		return nil
 	}
 	hosts, wildcard := certificateHosts(c.ListenPeerURLs, c.InitialAdvertisePeerURLs)
-	secretHosts := slices.Concat(hosts, m.ownHosts())
+	secretHosts := slices.Concat(hosts, ownHosts(c))
 	if wildcard {
 		addresses, _ := tlsconf.OwnAddresses() // the advertised hosts usually suffice
 		secretHosts = append(secretHosts, addresses...)
 	}
 	cert, key := c.PeerCertFile, c.PeerKeyFile
 	if cert == "" && c.PeerAutoTLS && c.SecretFile == "" {
-		made := m.selfSigned("peer", hosts)
+		made := cs.selfSigned("peer", hosts)
 		if wildcard {
-			m.addOwnNames(&made, "--initial-advertise-peer-urls")
+			cs.addOwnNames(&made, "--initial-advertise-peer-urls")
 		}
 		var fresh bool
 		if cert, key, fresh, err = made.Make(); err != nil {
 			return fmt.Errorf("--peer-auto-tls: %w", err)
 		}
-		m.startRenewing(made, "other members", cert)
+		cs.startRenewing(made, "other members", cert)
 		if fresh {
-			m.logger.Info("generated a self-signed peer certificate", zap.String("cert-file", cert), zap.Strings("hosts", hosts))
+			cs.logger.Info("generated a self-signed peer certificate",
+				zap.String("cert-file", cert), zap.Strings("hosts", hosts))
 		}
 	}
-	m.peerTLS, err = m.loadTLS(tlsconf.Options{
+	cs.peer, err = cs.load(tlsconf.Options{
 		CertFile:           cert,
 		KeyFile:            key,
 		CallCertFile:       c.PeerClientCertFile,
@@ -54,29 +55,29 @@ func (m *Member) preparePeerTLS() (err error) {
 		AllowedCommonNames: c.PeerCertAllowedCNs,
 		CheckAddresses:     !c.PeerSkipClientSANVerification,
 		TrustServers:       c.MakesPeerCertificate(),
-		Logger:             m.logger.Named("peer-tls"),
+		Logger:             cs.logger.Named("peer-tls"),
 	}, "--peer-cert-file, --peer-key-file, --peer-trusted-ca-file and --peer-crl-file")
 	return err
 }
 
 // peersUseTLS reports whether connections to or from other members may use TLS. Members that join
 // later are unknown here, so a configured certificate is sufficient.
-func (m *Member) peersUseTLS() bool {
-	c := &m.config
+func peersUseTLS(c *Config) bool {
 	secure := func(urls []url.URL) bool { return slices.ContainsFunc(urls, config.IsSecure) }
 	return c.SecretFile != "" || c.PeerCertFile != "" || c.PeerClientCertFile != "" || c.PeerAutoTLS || c.PeerTrustedCAFile != "" || c.DiscoverySRV != "" ||
 		secure(c.ListenPeerURLs) || slices.ContainsFunc(c.InitialCluster, func(i config.InitialMember) bool { return secure(i.PeerURLs) })
 }
 
 // peerClientTLS returns a function that returns the TLS configuration for connections to a host, or nil without TLS.
-func (m *Member) peerClientTLS() func(host string) *tls.Config {
-	if m.peerTLS == nil {
+func (cs *certificates) peerClientTLS() func(host string) *tls.Config {
+	if cs.peer == nil {
 		return nil
 	}
 	return func(host string) *tls.Config {
-		if m.config.DiscoverySRV != "" && m.config.PeerTrustedCAFile == "" && m.config.SecretFile == "" {
-			host = m.config.DiscoverySRV // like etcd, which requires a certificate for the domain if the members come from its records
+		if cs.config.DiscoverySRV != "" && cs.config.PeerTrustedCAFile == "" && cs.config.SecretFile == "" {
+			// Like etcd, require a certificate for the domain if the members come from its records.
+			host = cs.config.DiscoverySRV
 		}
-		return m.peerTLS.ClientConfig(host)
+		return cs.peer.ClientConfig(host)
 	}
 }

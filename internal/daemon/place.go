@@ -5,13 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/url"
 	"os"
 	"slices"
 	"strings"
 	"time"
 
-	"go.uber.org/zap"
-
+	"holdfast/internal/cluster/discovery"
 	"holdfast/internal/cluster/peerlist"
 	"holdfast/internal/config"
 	"holdfast/internal/lib/throttle"
@@ -21,6 +21,18 @@ import (
 // lookupTimeout is the time limit for resolving the hosts of the list.
 const lookupTimeout = 5 * time.Second
 
+// place is a member's entry in the list of --peers or --peers-file. The first step of the start finds it, and it does
+// not change afterwards.
+type place struct {
+	config   *Config
+	resolver discovery.Resolver
+
+	list        *peerlist.Source // nil without --peers and --peers-file
+	url         string           // this member's peer URL in the list
+	ip          net.IP           // its host, if that is an address of this machine
+	optionalURL url.URL          // a default client URL without which the member can run
+}
+
 // findPlace finds this member in the list of --peers or --peers-file, and sets the name and the URLs that follow from
 // that. It waits while the member may yet appear: if a name does not resolve, or if the list is a file.
 func (m *Member) findPlace(ctx context.Context) (err error) {
@@ -28,20 +40,20 @@ func (m *Member) findPlace(ctx context.Context) (err error) {
 	if err := c.CheckPeerList(); err != nil || !c.ListsPeers() {
 		return err
 	}
-	if m.list, err = peerlist.NewSource(c, m.fs, m.logger.Named("peers")); err != nil {
+	if m.place.list, err = peerlist.NewSource(c, m.fs, m.logger.Named("peers")); err != nil {
 		return err
 	}
 	for pause := peerlist.SettleTime; ; pause = min(2*pause, time.Second) {
-		peers, err := m.list.Peers()
+		peers, err := m.place.list.Peers()
 		if err == nil {
-			err = m.takePlace(ctx, peers)
+			err = m.place.take(ctx, peers)
 			if _, transient := errors.AsType[*transientError](err); !transient {
 				return err
 			}
 		}
 		if !errors.Is(err, peerlist.ErrUnsettled) {
-			m.waitingFor(err.Error())
-			m.openProbes()
+			m.startup.waitingFor(err.Error())
+			m.clientPorts.openProbes()
 		}
 		if !throttle.Sleep(ctx, pause) {
 			return fmt.Errorf("start: %w: %w", err, context.Cause(ctx))
@@ -49,10 +61,10 @@ func (m *Member) findPlace(ctx context.Context) (err error) {
 	}
 }
 
-// takePlace finds this member's entry in the list of --peers, and derives the
+// take finds this member's entry in the list of --peers, and derives the
 // name and the URLs that were not configured from it.
-func (m *Member) takePlace(ctx context.Context, peers []config.Peer) (err error) {
-	self, err := m.findItem(ctx, peers)
+func (pl *place) take(ctx context.Context, peers []config.Peer) (err error) {
+	self, err := pl.findItem(ctx, peers)
 	if err != nil {
 		return err
 	}
@@ -60,19 +72,19 @@ func (m *Member) takePlace(ctx context.Context, peers []config.Peer) (err error)
 	listen, host := "0.0.0.0", self.URL.Hostname()
 	ip := net.ParseIP(host)
 	if host == "localhost" || ip != nil && isOwnAddress(ip) {
-		listen, m.listedIP = host, ip
+		listen, pl.ip = host, ip
 	}
-	alsoLoopback := m.listedIP != nil && !ip.IsLoopback()
-	m.listedURL = self.URL.String()
-	m.optionalURL, err = m.config.TakePlace(self, listen, alsoLoopback)
+	alsoLoopback := pl.ip != nil && !ip.IsLoopback()
+	pl.url = self.URL.String()
+	pl.optionalURL, err = pl.config.TakePlace(self, listen, alsoLoopback)
 	return err
 }
 
 // findItem returns this member's entry in the list of --peers: the one with its name, its advertised peer
 // URL, or an address of this machine. The error is a transientError if the entry may yet appear, because a
 // name does not resolve or the list is a file.
-func (m *Member) findItem(ctx context.Context, peers []config.Peer) (config.Peer, error) {
-	c := &m.config
+func (pl *place) findItem(ctx context.Context, peers []config.Peer) (config.Peer, error) {
+	c := pl.config
 	if i := slices.IndexFunc(peers, func(p config.Peer) bool { return p.Name == c.Name }); i >= 0 && c.NameGiven() {
 		return peers[i], nil
 	}
@@ -89,7 +101,7 @@ func (m *Member) findItem(ctx context.Context, peers []config.Peer) (config.Peer
 		}
 		if len(c.InitialAdvertisePeerURLs) == 0 {
 			var err error
-			if own, err = m.isOwnHost(ctx, p.URL.Hostname()); err != nil {
+			if own, err = pl.isOwnHost(ctx, p.URL.Hostname()); err != nil {
 				unresolved = err
 			}
 		}
@@ -114,14 +126,14 @@ func (m *Member) findItem(ctx context.Context, peers []config.Peer) (config.Peer
 }
 
 // isOwnHost reports whether host is this machine's name or one of its addresses, or resolves to one.
-func (m *Member) isOwnHost(ctx context.Context, host string) (bool, error) {
+func (pl *place) isOwnHost(ctx context.Context, host string) (bool, error) {
 	if ip := net.ParseIP(host); ip != nil {
 		return isOwnAddress(ip), nil
 	}
 	if name, err := os.Hostname(); err == nil && strings.EqualFold(name, host) {
 		return true, nil
 	}
-	addresses, err := m.env.Resolver.LookupIPAddr(ctx, host)
+	addresses, err := pl.resolver.LookupIPAddr(ctx, host)
 	return slices.ContainsFunc(addresses, func(a net.IPAddr) bool { return isOwnAddress(a.IP) }), err
 }
 
@@ -134,30 +146,13 @@ func isOwnAddress(ip net.IP) bool {
 	return err == nil && conn.Close() == nil
 }
 
-// listedSource returns the source address for a connection to another member, or nil to let the system choose. The other
-// member refuses a connection from an address that the certificate lacks, and a machine may have several.
-func (m *Member) listedSource(address string) net.Addr {
+// sourceAddress returns the source address for a connection to another member, or nil to let the system choose. The
+// other member refuses a connection from an address that the certificate lacks, and a machine may have several.
+func (pl *place) sourceAddress(address string) net.Addr {
 	host, _, _ := net.SplitHostPort(address)
-	own, other := m.listedIP, net.ParseIP(host)
+	own, other := pl.ip, net.ParseIP(host)
 	if own == nil || other == nil || own.IsLoopback() != other.IsLoopback() || (own.To4() == nil) != (other.To4() == nil) {
 		return nil
 	}
 	return &net.TCPAddr{IP: own}
-}
-
-// waitLogInterval is the shortest time between two lines about what the start waits for.
-const waitLogInterval = 5 * time.Second
-
-// waitingFor shows in /readyz what the start waits for. It also logs that:
-// first after two seconds, then at most every waitLogInterval, and an unchanged
-// reason once a minute.
-func (m *Member) waitingFor(why string) {
-	m.startup.setStep(why, true)
-	if m.waitLogged.at.IsZero() {
-		m.waitLogged.at = time.Now().Add(2*time.Second - waitLogInterval) // a short wait is part of every first start
-	}
-	if since := time.Since(m.waitLogged.at); since >= waitLogInterval && why != m.waitLogged.why || since >= time.Minute {
-		m.waitLogged.at, m.waitLogged.why = time.Now(), why
-		m.logger.Warn("startup is waiting", zap.String("reason", why))
-	}
 }

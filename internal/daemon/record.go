@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"context"
 	"time"
 
 	"holdfast/internal/api/server"
@@ -53,8 +54,8 @@ func (m *Member) recordChanges() {
 		now.ReportChanges(last, m.record.Report)
 		last = now
 	}
-	m.background.Go(func() {
-		node.Every(m.running, m.node.Clock, time.Second, compare)
+	m.tasks.start(func(ctx context.Context) {
+		node.Every(ctx, m.node.Clock, time.Second, compare)
 		compare()
 	})
 }

@@ -9,19 +9,19 @@ import (
 
 // naming returns how the certificates of clients name users. A certificate from the secret always does, so that
 // commands with --secret-file also work where other clients need no certificate.
-func (m *Member) naming() tlsconf.Naming {
-	c := &m.config
+func (cs *certificates) naming() tlsconf.Naming {
+	c := cs.config
 	return tlsconf.Naming{Secret: c.SecretFile != "", Others: c.ClientCertAuth, URI: c.ClientCertUser == "uri"}
 }
 
 // secretExposed reports whether every user of the machine may read the secret file.
-func (m *Member) secretExposed() bool {
-	info, err := m.fs.Stat(m.config.SecretFile)
+func (cs *certificates) secretExposed() bool {
+	info, err := cs.fs.Stat(cs.config.SecretFile)
 	return err == nil && info.Mode().Perm()&0o004 != 0
 }
 
-// reportCertificates reports the state of the secret and of the certificates of the member and its clients.
-func (m *Member) reportCertificates(r metric.Report) {
+// reportMetrics reports the state of the secret and of the certificates of the member and its clients.
+func (cs *certificates) reportMetrics(r metric.Report) {
 	expiry := func(use string, of *tlsconf.Builder, file string) {
 		for suffix, end := range of.Expiries() {
 			if suffix != "" || file != "" { // the member renews a certificate that it has generated
@@ -30,16 +30,16 @@ func (m *Member) reportCertificates(r metric.Report) {
 			}
 		}
 	}
-	if m.peerTLS != nil {
-		expiry("peer", m.peerTLS, m.config.PeerCertFile)
+	if cs.peer != nil {
+		expiry("peer", cs.peer, cs.config.PeerCertFile)
 	}
 	r.Gauge("holdfast_peer_certificate_lacks_key_usage", "Whether other members will refuse new connections of this one for its certificate's key usage: 1 or 0.",
-		metric.Bool(m.peerTLS != nil && m.peerTLS.LacksKeyUsage()))
+		metric.Bool(cs.peer != nil && cs.peer.LacksKeyUsage()))
 	r.Gauge("holdfast_tls_files_unusable", "Whether a TLS file is missing or invalid, so that the member would not start again: 1 or 0.",
-		metric.Bool(m.peerTLS != nil && m.peerTLS.Unusable() || m.tls != nil && m.tls.Unusable()))
-	if m.tls != nil {
-		expiry("client", m.tls, m.config.CertFile)
-		clients := m.tls.Clients()
+		metric.Bool(cs.peer != nil && cs.peer.Unusable() || cs.client != nil && cs.client.Unusable()))
+	if cs.client != nil {
+		expiry("client", cs.client, cs.config.CertFile)
+		clients := cs.client.Clients()
 		if !clients.FirstEnd.IsZero() {
 			r.Gauge("holdfast_client_certificate_end_seconds", "The earliest certificate expiry among the clients that were connected in the last day, in seconds since 1970.",
 				float64(clients.FirstEnd.Unix()), "client", clients.FirstName)
@@ -49,11 +49,13 @@ func (m *Member) reportCertificates(r metric.Report) {
 				1, "client", name)
 		}
 	}
-	if m.config.SecretFile == "" {
+	if cs.config.SecretFile == "" {
 		return
 	}
-	s := m.peerTLS.Secrets()
+	s := cs.peer.Secrets()
 	r.Gauge("holdfast_secret_info", "Which secret file is in use, and whether clients need a certificate; always 1.",
-		1, "step", s.Step, "signs", s.Signs, "trusts", s.Trusts, "revocations", s.Revocations, "certificates_required", strconv.FormatBool(m.config.ClientCertificates()))
-	r.Gauge("holdfast_secret_readable_by_all", "Whether every user of the machine may read the secret file: 1 or 0.", metric.Bool(m.secretExposed()))
+		1, "step", s.Step, "signs", s.Signs, "trusts", s.Trusts, "revocations", s.Revocations, "certificates_required",
+		strconv.FormatBool(cs.config.ClientCertificates()))
+	r.Gauge("holdfast_secret_readable_by_all", "Whether every user of the machine may read the secret file: 1 or 0.",
+		metric.Bool(cs.secretExposed()))
 }

@@ -40,9 +40,9 @@ func TestOwnAddress(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		m := &Member{config: settings}
+		s := &sockets{config: &settings, place: &place{}}
 		got := ""
-		if a := m.ownAddress("tcp"); a != nil {
+		if a := s.ownAddress("tcp"); a != nil {
 			got = a.String()
 		}
 		if got != c.want {
@@ -52,7 +52,7 @@ func TestOwnAddress(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		conn, err := m.dial(t.Context(), "tcp", l.Addr().String())
+		conn, err := s.dial(t.Context(), "tcp", l.Addr().String())
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -2,16 +2,13 @@ package daemon
 
 import (
 	"context"
-	"crypto/tls"
 	"fmt"
-	"slices"
 	"sync"
 	"time"
 
-	"holdfast/internal/api/ports"
-	"holdfast/internal/api/server"
+	"go.uber.org/zap"
+
 	"holdfast/internal/cluster/node"
-	"holdfast/internal/config"
 	"holdfast/internal/lib/ident"
 )
 
@@ -23,14 +20,18 @@ const (
 	probeTimeout = 10 * time.Second
 	// progressInterval is the interval between calls of Options.Starting.
 	progressInterval = 2 * time.Second
+	// waitLogInterval is the shortest time between two lines about what the start waits for.
+	waitLogInterval = 5 * time.Second
 )
 
 // startup has the progress of a member's start. The ports for health and metrics report it from the
 // beginning, so that an orchestrator does not restart the member.
 type startup struct {
-	server *server.StartupServer
-	end    sync.Once
-	stop   context.CancelFunc // cancels the remaining requests of early; nil without early
+	logger     *zap.Logger
+	waitLogged struct { // the last line about what the start waits for
+		at  time.Time
+		why string
+	}
 
 	mu struct {
 		sync.Mutex
@@ -119,48 +120,8 @@ func (s *startup) checkStuck() error {
 	return nil
 }
 
-// openProbes opens the ports for health and metrics while the member starts. If one cannot be opened yet, because its
-// certificate does not exist or another process uses it, the member opens all of them later.
-func (m *Member) openProbes() {
-	c := &m.config
-	if m.probes != nil || len(c.ListenMetricsURLs) == 0 || m.tls == nil && slices.ContainsFunc(c.ListenMetricsURLs, config.IsSecure) {
-		return
-	}
-	var opened []*port
-	if err := m.openPortsOf(&opened, c.ListenMetricsURLs, ports.OnlyProbes, "--listen-metrics-urls", chosenPorts{}); err != nil {
-		for _, p := range opened {
-			_ = p.listener.Close()
-		}
-		return
-	}
-	m.probes = opened
-	m.startup.server = server.NewStartupServer(server.StartupOptions{Logger: m.logger.Named("server"), Gatherer: m.registry, Awaited: m.startup.describe, Stuck: m.startup.checkStuck})
-	for _, p := range m.probes {
-		var secure *tls.Config
-		if p.secure {
-			secure = m.tls.ServerConfig("http/1.1") // these ports only serve HTTP/1.1
-		}
-		p.listener = m.startup.server.Serve(p.listener, secure, p.plain)
-	}
-}
-
-// stopProbes ends the server that answers health and metrics during the start, so that the real one can take its ports.
-func (m *Member) stopProbes() {
-	if m.startup.server == nil {
-		return
-	}
-	m.startup.end.Do(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), probeTimeout)
-		m.startup.stop = cancel
-		m.serving.Go(func() {
-			defer cancel()
-			m.startup.server.End(ctx)
-		})
-	})
-}
-
-// reportStartProgress calls report regularly until the returned function is called.
-func (m *Member) reportStartProgress(report func(awaited string)) (end func()) {
+// reportProgress calls report regularly until the returned function is called.
+func (s *startup) reportProgress(report func(awaited string)) (end func()) {
 	if report == nil {
 		return func() {}
 	}
@@ -168,13 +129,28 @@ func (m *Member) reportStartProgress(report func(awaited string)) (end func()) {
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		node.Every(ctx, node.SystemClock(), progressInterval, func() {
-			if m.startup.checkStuck() == nil {
-				report(m.startup.describe())
+			if s.checkStuck() == nil {
+				report(s.describe())
 			}
 		})
 	})
 	return func() {
 		cancel()
 		wg.Wait()
+	}
+}
+
+// waitingFor shows in /readyz what the start waits for. It also logs that:
+// first after two seconds, then at most every waitLogInterval, and an unchanged
+// reason once a minute.
+func (s *startup) waitingFor(why string) {
+	s.setStep(why, true)
+	if s.waitLogged.at.IsZero() {
+		s.waitLogged.at = time.Now().Add(2*time.Second - waitLogInterval) // a short wait is part of every first start
+	}
+	since := time.Since(s.waitLogged.at)
+	if since >= waitLogInterval && why != s.waitLogged.why || since >= time.Minute {
+		s.waitLogged.at, s.waitLogged.why = time.Now(), why
+		s.logger.Warn("startup is waiting", zap.String("reason", why))
 	}
 }
