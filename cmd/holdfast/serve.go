@@ -220,7 +220,7 @@ func printReady(logger *zap.Logger, console bool, m *daemon.Member) {
 	}
 	lines := append(m.Describe(), fmt.Sprintf("Serving clients at %s.", strings.Join(m.ClientEndpoints(), ",")), try)
 	if console {
-		fmt.Fprintln(stderr, terminal.Screen{Terminal: terminal.IsTerminal(os.Stderr)}.Terms(strings.Join(lines, "\n")))
+		fmt.Fprintln(stderr, strings.Join(lines, "\n"))
 		return
 	}
 	logger.Info("ready to serve client requests", zap.Strings("endpoints", m.ClientEndpoints()), zap.Strings("about", lines))
@@ -232,7 +232,7 @@ func fail(logger *zap.Logger, console bool, sentence string) { report(logger.Err
 // report prints a sentence on a terminal, and otherwise passes it to log.
 func report(log func(string, ...zap.Field), console bool, sentence string) {
 	if console {
-		fmt.Fprintln(stderr, "holdfast: "+terminal.Screen{Terminal: terminal.IsTerminal(os.Stderr)}.Terms(sentence))
+		fmt.Fprintln(stderr, "holdfast: "+sentence)
 		return
 	}
 	log(sentence)

@@ -38,6 +38,7 @@ import (
 	"holdfast/internal/lib/directory"
 	"holdfast/internal/lib/memlimit"
 	"holdfast/internal/lib/metric"
+	"holdfast/internal/lib/shell"
 	"holdfast/internal/lib/tlsconf"
 	"holdfast/internal/state/machine"
 	"holdfast/internal/storage/datadir"
@@ -438,7 +439,7 @@ func (m *Member) Describe() []string {
 		fmt.Sprintf("Holdfast %s, speaking the API of etcd %s.", server.Version, server.EtcdVersion),
 		fmt.Sprintf("Member %s (%v) of cluster %v.", m.config.Name, id.Member, id.Cluster),
 		fmt.Sprintf("Data in %s: the log in %s, the store in %s.", m.config.DataDir, m.core.Dir().LogDir(), m.core.Dir().StoreDir()),
-		fmt.Sprintf("At revision %d, %d keys.", m.node.KV().Revision(), m.node.Applied().LiveKeys),
+		fmt.Sprintf("At revision %d, %s.", m.node.KV().Revision(), shell.Count(m.node.Applied().LiveKeys, "key")),
 	}
 	lines = append(lines, m.describePeers()...)
 	lines = append(lines, m.certs.describe()...)

@@ -129,7 +129,7 @@ func locate(ctx context.Context, place string, timelines []archive.Summary, ownF
 		return s, plan, explainChoice(objstore.Join(place, s.Timeline.Folder), err)
 	}
 	if err = checkReadable(place, &s, keys); err == nil && plan.Warning != nil {
-		fmt.Fprintf(warnings, "Warning: %s.\n", terminal.Screen{Terminal: terminal.IsTerminal(warnings)}.Terms(plan.Warning.Error()))
+		fmt.Fprintf(warnings, "Warning: %s.\n", plan.Warning)
 	}
 	return s, plan, err
 }
@@ -177,7 +177,7 @@ func (t *tool) showArchive(cmd *cobra.Command, dir string, flags *connect.KeyFla
 	err = printList(t, cmd, found, "There is no archive in "+dir+".", []string{terminal.Wording(cmd, "timeline", "line"), "from", "to", "revisions", "size", "state"}, func() error {
 		for _, row := range found {
 			if row.Problem != "" {
-				fmt.Fprintln(cmd.ErrOrStderr(), terminal.ScreenOf(cmd, cmd.ErrOrStderr()).Terms(row.Problem))
+				fmt.Fprintln(cmd.ErrOrStderr(), row.Problem)
 			}
 		}
 		if _, choice := archive.Choose(timelines, "", archive.RecoveryTarget{}); choice != nil && !archive.IsLocked(choice) {

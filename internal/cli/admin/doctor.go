@@ -106,7 +106,8 @@ func printFindings(cmd *cobra.Command, form string, s *doctor.Summary) error {
 	if form == "table" && len(findings) > 0 {
 		var rows [][]string
 		for _, f := range findings {
-			rows = append(rows, []string{f.Severity.String(), f.ID, terminal.Terms(cmd, f.Sentence), strings.ReplaceAll(terminal.Terms(cmd, f.Advice), "\n", " ")})
+			rows = append(rows, []string{f.Severity.String(), f.ID, f.Sentence,
+				strings.ReplaceAll(f.Advice, "\n", " ")})
 		}
 		return terminal.PrintTextTable(cmd, []string{"severity", "id", "message", "advice"}, rows)
 	}
@@ -116,7 +117,8 @@ func printFindings(cmd *cobra.Command, form string, s *doctor.Summary) error {
 			colour = terminal.Red
 		}
 		word := terminal.ScreenOf(cmd, out).Paint(colour, strings.ToUpper(f.Severity.String()))
-		if _, err := fmt.Fprintf(out, "%s (%s): %s\n    %s\n", word, f.ID, terminal.Terms(cmd, f.Sentence), strings.ReplaceAll(terminal.Terms(cmd, f.Advice), "\n", "\n    ")); err != nil {
+		advice := strings.ReplaceAll(f.Advice, "\n", "\n    ")
+		if _, err := fmt.Fprintf(out, "%s (%s): %s\n    %s\n", word, f.ID, f.Sentence, advice); err != nil {
 			return err
 		}
 	}

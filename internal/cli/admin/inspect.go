@@ -82,7 +82,7 @@ func runInspection(m *stoppedMember, part string, inspect inspection) func(*cobr
 		cmd.SilenceUsage, cmd.SilenceErrors = true, true
 		err := run(cmd)
 		if err != nil && !errors.Is(err, errDamaged) {
-			fmt.Fprintf(cmd.ErrOrStderr(), "holdfast: %s\n", terminal.ScreenOf(cmd, cmd.ErrOrStderr()).Terms(err.Error()))
+			fmt.Fprintf(cmd.ErrOrStderr(), "holdfast: %s\n", err)
 		}
 		return err
 	}

@@ -66,7 +66,8 @@ func snapshotExportCommand() *cobra.Command {
 		Short: "Write the data of a stopped member as a snapshot in etcd's format",
 		Long: "Writes all that a stopped member has, its log included, as a snapshot that etcd's tools restore. The directory is not changed.\n\n" +
 			"The snapshot is not encrypted. Its folder needs room for a copy of the directory and three times the snapshot meanwhile.",
-		Args: cmdline.Args(cobra.ExactArgs(2), "snapshot export needs the data directory of a stopped member and a file, and got %d arguments"),
+		Args: cmdline.Args(cobra.ExactArgs(2),
+			"snapshot export needs two arguments, the data directory of a stopped member and a file, and got %d"),
 		RunE: cmdline.PathAction(func(cmd *cobra.Command, args []string) error {
 			if args[1] == "-" {
 				return cmdline.BadArguments("snapshot export cannot write to standard output; name a file")

@@ -207,10 +207,10 @@ func otherFindings(s *doctor.Summary) (lines []string) {
 // unbroken matches a word, or a quoted command, which must stay on one line to be copied.
 var unbroken = regexp.MustCompile(`"holdfast [^"]*"\S*|\S+`)
 
-// wrap returns text in lines of the screen's width and in its terms, after a prefix. A pipe gets one line.
+// wrap returns text in lines of the screen's width, after a prefix. A pipe gets one line.
 func wrap(prefix, text string, screen terminal.Screen) string {
 	if screen.Width <= 0 {
-		return prefix + screen.Terms(text) + "\n"
+		return prefix + text + "\n"
 	}
-	return shell.Wrap(prefix, unbroken.FindAllString(screen.Terms(text), -1), screen.Width)
+	return shell.Wrap(prefix, unbroken.FindAllString(text, -1), screen.Width)
 }

@@ -31,7 +31,7 @@ func atTerminal(t *testing.T, args ...string) string {
 	return string(shown)
 }
 
-// The doctor and the archive use the manual's terms only in text for a terminal. JSON and pipes get the earlier ones.
+// Text that scripts match keeps its released terms in JSON and pipes.
 func TestScriptsGetEarlierTerms(t *testing.T) {
 	c := membertest.Settings()
 	c.Archive, c.EncryptionKey = filepath.Join(t.TempDir(), "archive"), []string{crypttest.KeyFile(t)}
@@ -53,5 +53,6 @@ func TestScriptsGetEarlierTerms(t *testing.T) {
 		}
 	}
 	compare("the current line", "the current timeline", "key", "status", endpoint)
-	compare("the line ", "the timeline ", "archive", c.Archive) // the key is missing
+	// The key is missing. The API returns this error too, so it has one text everywhere.
+	compare("the line ", "the line ", "archive", c.Archive)
 }

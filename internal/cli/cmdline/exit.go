@@ -82,7 +82,7 @@ func printError(cmd *cobra.Command, err error) {
 		return
 	}
 	screen := terminal.ScreenOf(cmd, stderr)
-	fmt.Fprintln(stderr, screen.Paint(terminal.Red, "Error:"), screen.Lines(screen.Terms(err.Error())))
+	fmt.Fprintln(stderr, screen.Paint(terminal.Red, "Error:"), screen.Lines(err.Error()))
 	if ok && f.Hint != "" {
 		fmt.Fprintln(stderr, screen.Lines(f.Hint))
 	}

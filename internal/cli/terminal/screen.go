@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"os"
-	"regexp"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -91,43 +90,3 @@ func Wording(cmd *cobra.Command, current, piped string) string {
 func Count[N int | int64 | uint64](cmd *cobra.Command, n N, noun string) string {
 	return Wording(cmd, shell.Count(n, noun), fmt.Sprintf("%d %ss", n, noun))
 }
-
-// manualTerms has pairs of an earlier release's phrase and the manual's. Single words would also match a line of a
-// file, or a user's path.
-var manualTerms = strings.NewReplacer(
-	"cluster has machine version", "cluster format version is",
-	"machine version", "cluster format version", "The way back", "The failback path", "opens every part", "opens all encrypted data",
-	"archive's line", "archive's timeline", "current line", "current timeline", "encrypted line", "encrypted timeline",
-	"no line yet", "no timeline yet", "no line of", "no timeline of", "lines that match", "timelines that match",
-	"its line is", "its timeline is", "its next line", "its next timeline", "read another line", "read another timeline",
-	"into this line", "into this timeline", "into the line", "into the timeline", "writes that line", "writes that timeline",
-	"line's folder", "timeline's folder", "opens the line", "opens the timeline", "PLACE/LINE", "PLACE/TIMELINE",
-	"next base (a full copy)", "next base backup", "next base on", "next base backup", " new base", " new base backup",
-	"usable base", "usable base backup", "last base ", "last base backup ", "write a base", "write a base backup",
-	" 1 keys", " 1 key", " 1 arguments", " 1 argument", " 1 revisions are", " 1 revision is", " 1 revisions", " 1 revision",
-	" 1 fences were", " 1 fence was", "were 1 gaps", "was 1 gap", "granted or ended", "granted, were revoked or expired",
-)
-
-// quotedOrNot splits a message into quoted texts and the rest.
-var quotedOrNot = regexp.MustCompile(`"(?:\\.|[^"\\])*"|[^"]+`)
-
-// namedTimeline matches the earlier term before the name of a folder, which may be empty.
-var namedTimeline = regexp.MustCompile(`the line ([0-9a-f]{16}|:)`)
-
-// Terms is Wording for a message that also goes into JSON or over the wire, and so must keep its words at the source. A
-// terminal gets the manual's terms and correct plurals. Quoted text stays, because it may be a key or a command to copy.
-// So does the whole message if an argument of the program, such as a path, contains one of the phrases.
-func (s Screen) Terms(message string) string {
-	if arguments := strings.Join(os.Args, "\n"); !s.Terminal || manualTerms.Replace(arguments) != arguments {
-		return message
-	}
-	return quotedOrNot.ReplaceAllStringFunc(message, func(text string) string {
-		if text[0] == '"' && !strings.HasPrefix(text, `"holdfast key retire PLACE`) {
-			return text
-		}
-		return manualTerms.Replace(namedTimeline.ReplaceAllString(text, "the timeline $1"))
-	})
-}
-
-// Terms returns a message in the terms for the standard output of cmd.
-func Terms(cmd *cobra.Command, s string) string { return ScreenOf(cmd, cmd.OutOrStdout()).Terms(s) }

@@ -219,7 +219,9 @@ func (a *archiveState) print(cmd *cobra.Command) error {
 	case a.Revision == 0:
 		s.Printf("Nothing is known to be in the archive in %s yet. The cluster is at revision %d.\n", out.Text(a.Place), a.Latest)
 	case last > 0 && last < a.Revision:
-		s.Printf(out.Terms("The archive in %s lacks changes after revision %d. What follows can be restored from the next base on, which is written within ten minutes.\n"), out.Text(a.Place), last)
+		s.Printf("The archive in %s lacks changes after revision %d. "+
+			"What follows can be restored from the next %s, which is written within ten minutes.\n",
+			out.Text(a.Place), last, terminal.Wording(cmd, "base backup", "base on"))
 	case a.Revision >= a.Latest:
 		s.Printf("The archive in %s %s up to revision %d.\n", out.Text(a.Place), extent, a.Revision)
 	default:
@@ -230,7 +232,7 @@ func (a *archiveState) print(cmd *cobra.Command) error {
 		if f.Since != 0 {
 			since = " since " + f.Since.String()
 		}
-		s.Printf("%s has trouble with it%s: %s\n", f.Endpoint, since, out.Text(out.Terms(f.Error)))
+		s.Printf("%s has trouble with it%s: %s\n", f.Endpoint, since, out.Text(f.Error))
 	}
 	for _, c := range a.Contents {
 		s.Printf("Every revision from %d to %d can be restored, from %s to %s.\n", c.FirstRevision, c.LastRevision, c.FirstTime, c.LastTime)
@@ -243,7 +245,7 @@ func (a *archiveState) print(cmd *cobra.Command) error {
 	case t.Failure == "":
 		s.Printf("At %s it was compared with the store, and had the same keys, leases, users and roles.\n", t.Time)
 	default:
-		s.Printf("At %s it was compared with the store, and failed: %s\n", t.Time, out.Text(out.Terms(t.Failure)))
+		s.Printf("At %s it was compared with the store, and failed: %s\n", t.Time, out.Text(t.Failure))
 	}
 	return s.Err
 }

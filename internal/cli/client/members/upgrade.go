@@ -53,19 +53,31 @@ func upgradeStatusCommand(f *connect.Program) *cobra.Command {
 				}
 				rows = append(rows, []string{strconv.FormatUint(m.Id, 16), m.Name, m.Release, latest})
 			}
-			if err := terminal.PrintTextTable(cmd, []string{"id", "name", "release", terminal.Terms(cmd, "newest machine version")}, rows); err != nil {
+			headings := []string{"id", "name", "release", "newest " + versionTerm(cmd)}
+			if err := terminal.PrintTextTable(cmd, headings, rows); err != nil {
 				return err
 			}
-			_, err = fmt.Fprintln(cmd.OutOrStdout(), terminal.Terms(cmd, describeVersion(r)))
+			_, err = fmt.Fprintln(cmd.OutOrStdout(), describeVersion(cmd, r))
 			return err
 		}),
 	}
 }
 
+// versionTerm returns what the output of cmd calls the machine version.
+func versionTerm(cmd *cobra.Command) string {
+	return terminal.Wording(cmd, "cluster format version", "machine version")
+}
+
+// clusterHas returns the beginning of a sentence that names the cluster's machine version.
+func clusterHas(cmd *cobra.Command, version uint32) string {
+	words := terminal.Wording(cmd, "The cluster format version is", "The cluster has machine version")
+	return fmt.Sprintf("%s %d", words, version)
+}
+
 // describeVersion says which machine version (the rules by which members apply the log) a cluster has, and what to do
 // next. r.Supported is the newest that all members support, or 0 if one is not connected.
-func describeVersion(r *holdfastpb.MachineVersionResponse) string {
-	text := fmt.Sprintf("The cluster has machine version %d.", r.Version)
+func describeVersion(cmd *cobra.Command, r *holdfastpb.MachineVersionResponse) string {
+	text := clusterHas(cmd, r.Version) + "."
 	newest := r.Version
 	for _, m := range r.Members {
 		newest = max(newest, m.Latest)
@@ -92,7 +104,7 @@ func machineVersionNotice(ctx context.Context, cmd *cobra.Command, client *clien
 	if err != nil || r.Supported <= r.Version && !terminal.IsTerminal(cmd.ErrOrStderr()) {
 		return ""
 	}
-	return terminal.Terms(cmd, describeVersion(r))
+	return describeVersion(cmd, r)
 }
 
 func upgradeFinishCommand(f *connect.Program) *cobra.Command {
@@ -119,9 +131,10 @@ support it refuse to start. Running the command again changes nothing. It needs 
 		case asJSON:
 			err = json.NewEncoder(cmd.OutOrStdout()).Encode(r)
 		case r.Previous == r.Version:
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), terminal.Terms(cmd, "The cluster has machine version %d already.\n"), r.Version)
+			_, err = fmt.Fprintln(cmd.OutOrStdout(), clusterHas(cmd, r.Version), "already.")
 		default:
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), terminal.Terms(cmd, "Raised the machine version from %d to %d.\n"), r.Previous, r.Version)
+			_, err = fmt.Fprintf(cmd.OutOrStdout(), "Raised the %s from %d to %d.\n",
+				versionTerm(cmd), r.Previous, r.Version)
 		}
 		return err
 	})

@@ -46,11 +46,11 @@ If the source is lost, --source-is-lost takes over without it. Writes that have 
 		func(ctx context.Context, c holdfastpb.FollowClient, w io.Writer) (proto.Message, error) {
 			r, err := c.CutOver(ctx, &holdfastpb.FollowCutOverRequest{MaxHoldNanoseconds: int64(hold), Force: force, SourceIsLost: lost})
 			if err == nil {
-				printCutOver(w, r, lost, time.Now())
+				printCutOver(cmd, w, r, lost, time.Now())
 			}
 			if err == nil && !lost {
 				if s, err := c.State(ctx, &holdfastpb.FollowStateRequest{}); err == nil {
-					printFailbackStatus(w, s.WayBack, f.Globals.ConnectionFlags(cmd))
+					printFailbackStatus(cmd, w, s.WayBack, f.Globals.ConnectionFlags(cmd))
 				}
 			}
 			return r, err
@@ -63,8 +63,8 @@ If the source is lost, --source-is-lost takes over without it. Writes that have 
 			func(ctx context.Context, c holdfastpb.FollowClient, w io.Writer) (proto.Message, error) {
 				r, err := c.State(ctx, &holdfastpb.FollowStateRequest{})
 				if err == nil {
-					printFollowState(w, r, time.Now())
-					printFailbackStatus(w, r.WayBack, f.Globals.ConnectionFlags(cmd))
+					printFollowState(cmd, w, r, time.Now())
+					printFailbackStatus(cmd, w, r.WayBack, f.Globals.ConnectionFlags(cmd))
 				}
 				if r.GetState() == "broken" {
 					err = errors.New("the state is broken")
@@ -111,7 +111,9 @@ cluster has taken over.`,
 			func(ctx context.Context, c holdfastpb.FollowClient, w io.Writer) (proto.Message, error) {
 				r, err := c.Unfence(ctx, &holdfastpb.FollowUnfenceRequest{})
 				if err == nil {
-					fmt.Fprintf(w, "No attempt of this cluster stops the writes of the source. %d fences were lowered.\n", len(r.Lowered))
+					fmt.Fprint(w, "No attempt of this cluster stops the writes of the source. ")
+					fmt.Fprintf(w, terminal.Wording(cmd, "Fences lowered: %d.\n", "%d fences were lowered.\n"),
+						len(r.Lowered))
 				}
 				return r, err
 			}),
@@ -151,7 +153,7 @@ func followAction(f *connect.Program, name, short, long string, ask func(context
 		defer stop()
 		var text strings.Builder
 		answer, err := ask(ctx, holdfastpb.NewFollowClient(client.ActiveConnection()), &text)
-		result := terminal.Terms(cmd, text.String())
+		result := text.String()
 		if f.Globals.WriteOut == "json" && answer != nil && answer.ProtoReflect().IsValid() {
 			b, marshalErr := protojson.Marshal(answer)
 			if marshalErr != nil {
@@ -176,7 +178,7 @@ func followAction(f *connect.Program, name, short, long string, ask func(context
 // printCutOver prints the result of a cut-over, in which this cluster takes over the writes from the one that
 // it has followed, and what may be missing if that source was lost. lost is --source-is-lost, which a leader
 // of an earlier release does not echo.
-func printCutOver(w io.Writer, r *holdfastpb.FollowCutOverResponse, lost bool, now time.Time) {
+func printCutOver(cmd *cobra.Command, w io.Writer, r *holdfastpb.FollowCutOverResponse, lost bool, now time.Time) {
 	if r.Proof != nil {
 		fmt.Fprintf(w, "The keys were compared, and are equal at revision %d.\n", r.Proof.Revision)
 	}
@@ -195,7 +197,11 @@ func printCutOver(w io.Writer, r *holdfastpb.FollowCutOverResponse, lost bool, n
 	} else {
 		fmt.Fprintf(w, "The source was at revision %d when it last answered, %v ago", r.Latest, now.Sub(time.Unix(0, r.Asked)).Round(time.Second))
 		if r.Latest > r.FinalRevision {
-			fmt.Fprintf(w, ": at least %d revisions are lost", r.Latest-r.FinalRevision)
+			missing, verb := r.Latest-r.FinalRevision, "are"
+			if missing == 1 {
+				verb = terminal.Wording(cmd, "is", "are")
+			}
+			fmt.Fprintf(w, ": at least %s %s lost", terminal.Count(cmd, missing, "revision"), verb)
 		}
 		fmt.Fprintln(w, ". What it accepted after that cannot be known.")
 	}
@@ -227,7 +233,7 @@ func printSourceActivity(w io.Writer, r *holdfastpb.FollowStateResponse) {
 // printFollowState prints how this cluster stands to its source, the cluster that it replicates or has taken
 // over from. r.Latest is the source's revision at r.Asked, the time of its last answer. r.Proof is the last
 // comparison that found equal keys.
-func printFollowState(w io.Writer, r *holdfastpb.FollowStateResponse, now time.Time) {
+func printFollowState(cmd *cobra.Command, w io.Writer, r *holdfastpb.FollowStateResponse, now time.Time) {
 	since := func(nanos int64) time.Duration { return now.Sub(time.Unix(0, nanos)).Round(time.Second) }
 	switch {
 	case r.Reopened:
@@ -259,8 +265,9 @@ func printFollowState(w io.Writer, r *holdfastpb.FollowStateResponse, now time.T
 			fmt.Fprintf(w, "It is at revision %d. The source was at revision %d when it last answered, %v ago.\n", r.Header.Revision, r.Latest, since(r.Asked))
 		}
 	default:
-		fmt.Fprintf(w, "This cluster follows the cluster %x (%s). It is at revision %d, %d revisions (%v) behind.\n",
-			r.Source, strings.Join(r.Endpoints, ", "), r.Header.Revision, r.Behind, time.Duration(r.LagNanoseconds).Round(time.Millisecond))
+		fmt.Fprintf(w, "This cluster follows the cluster %x (%s). It is at revision %d, %s (%v) behind.\n",
+			r.Source, strings.Join(r.Endpoints, ", "), r.Header.Revision, terminal.Count(cmd, r.Behind, "revision"),
+			time.Duration(r.LagNanoseconds).Round(time.Millisecond))
 	}
 	if r.Attempt != 0 { // the id of a cut-over in progress
 		fmt.Fprintln(w, "A cut-over is in progress.")

@@ -317,7 +317,11 @@ func (f *facts) checkArchive(r *findingList, m *endpointState) {
 		if window > 0 {
 			when = "in the last " + formatDuration(window)
 		}
-		r.add("archive-gap", "endpoint", m.endpoint, "count", fmt.Sprint(gaps), "when", when)
+		count := fmt.Sprintf("were %v gaps", gaps)
+		if gaps == 1 {
+			count = "was 1 gap"
+		}
+		r.add("archive-gap", "endpoint", m.endpoint, "gaps", count, "when", when)
 	}
 }
 

@@ -2,7 +2,8 @@ package doctor
 
 import "slices"
 
-// adviceDiverged lets the operator choose between two histories. Each may have acknowledged writes that the other lacks.
+// adviceDiverged lets the operator choose between two histories. Each may have acknowledged writes that the other
+// lacks.
 const adviceDiverged = "This happens when members return from disk copies of different ages. " +
 	"Stop this member, and save its data: \"holdfast snapshot export DIRECTORY diverged.db\".\n" +
 	"To keep this member's history, back up the others and stop them. Move their data directories away. " +

@@ -20,22 +20,28 @@ var keyConditions = []Condition{
 	{"key-missing", Warning, "Member {name} has no --encryption-key, but other members have one.",
 		"Restart it with the same --encryption-key as the others. Upgrade it first if its release is before 0.3.0."},
 	{"only-recovery-key", Warning, "Member {name} runs with the private half of a recovery key, and has no master key.",
-		"Make one with \"holdfast key new FILE\", and add that file to --encryption-key. When it opens every part, take the recovery key out."},
+		"Make one with \"holdfast key new FILE\", and add that file to --encryption-key. " +
+			"When it opens all encrypted data, take the recovery key out."},
 	{"archive-key-missing", Warning, "Member {name} has none of the keys that open the archive: {keys}. While it is the leader, nothing is archived.",
 		"Add one of those keys to its key file, and keep the keys that the file has."},
 	{"archive-keys-damaged", Warning, "The archive has lost key objects of {line}: {cause}.",
-		"The leader replaces those of the current line within ten minutes: do not restart it until then. Otherwise put the line's folder \"keys\" back " +
-			"from a copy or from the bucket's old versions. Without it, no key opens the line."},
+		"The leader replaces those of the current timeline within ten minutes: do not restart it until then. " +
+			"Otherwise put the timeline's folder \"keys\" back " +
+			"from a copy or from the bucket's old versions. Without it, no key opens the timeline."},
 	{"directory-not-encrypted", Warning, "The data directory of member {name} is not encrypted, because it was made without a key.",
 		"Replace the member by one on a fresh volume, and wait until \"holdfast status\" shows it as a voter before you replace the next. " +
 			"With --peers, stop it and start it on the empty volume. Otherwise follow \"holdfast member replace --help\". Then destroy the old volume."},
 	{"plain-copy", Warning, "Member {name} keeps unencrypted data in {path}.",
 		"Delete that folder when you no longer need it. Its blocks stay on the disk, so only a fresh volume is sure to hold none of it."},
 	{"plain-archive-line", Warning, "The archive has unencrypted data in {line}.",
-		"When \"holdfast archive verify PLACE --encryption-key=FILE --allow-unencrypted\" accepts the encrypted line, and you no longer need the older history, " +
+		"When \"holdfast archive verify PLACE --encryption-key=FILE --allow-unencrypted\" accepts the encrypted " +
+			"timeline, and you no longer need the older history, " +
 			"delete that folder. In a bucket with versioning, delete its old versions too."},
-	{"archive-old-key", Warning, "The archive's line {line}, which this cluster does not write, also opens with {keys}, which no member has.",
-		"If no other cluster writes that line, run \"holdfast key retire PLACE/LINE --encryption-key=FILE\" with the members' key file, or delete the folder."},
+	{"archive-old-key", Warning, "The archive's timeline {line}, which this cluster does not write, " +
+		"also opens with {keys}, which no member has.",
+		"If no other cluster writes that timeline, " +
+			"run \"holdfast key retire PLACE/TIMELINE --encryption-key=FILE\" with the members' key file, " +
+			"or delete the folder."},
 	{"no-recovery-key", Warning, "Member {name} has no recovery key. If all master keys are lost, so is the data.",
 		"Make one with \"holdfast key new --recovery FILE\", and restart each member with --recovery-key=FILE.pub."},
 	{"key-on-data-volume", Warning, "Member {name} has its key file {path} on the volume of its data, so a stolen disk reveals both.",
@@ -189,6 +195,8 @@ type KeyPart struct {
 	Encrypted string   `json:"encrypted"`      // yes, no or unknown
 	Keys      []string `json:"keys,omitempty"` // each of them opens it
 	Note      string   `json:"note,omitempty"`
+
+	TerminalNote string `json:"-"` // Note in the terms of the manual, if these differ; scripts match Note
 }
 
 // NewKeyPart returns the part that keys open. It is plain if there are none.
@@ -215,7 +223,7 @@ type KeyStatus struct {
 	// Rotation says whether the older keys are still needed. It is empty if no member lists one, and no part
 	// needs an earlier key of a KMS plugin.
 	Rotation string `json:"rotation,omitempty"`
-	// Retirable are the older keys that no member and no line of the archive depends on.
+	// Retirable are the older keys that no member and no timeline of the archive depends on.
 	Retirable []string `json:"retirable,omitempty"`
 }
 
@@ -262,13 +270,16 @@ func (f *facts) keyStatus() *KeyStatus {
 	}
 	archived := slices.ContainsFunc(f.endpoints, func(m *endpointState) bool { return m.overview.GetArchive() })
 	if archived && f.archiveLines == nil {
-		note := "it has no line yet"
-		if f.archiveErr != nil && unauthorised(f.archiveErr) {
-			note = "only a user with the role root may ask"
-		} else if f.archiveErr != nil {
-			note = status.Convert(f.archiveErr).Message()
+		p := KeyPart{Name: "archive", Encrypted: "unknown"}
+		switch {
+		case f.archiveErr == nil:
+			p.Note, p.TerminalNote = "it has no line yet", "it has no timeline yet"
+		case unauthorised(f.archiveErr):
+			p.Note = "only a user with the role root may ask"
+		default:
+			p.Note = status.Convert(f.archiveErr).Message()
 		}
-		s.Parts = append(s.Parts, KeyPart{Name: "archive", Encrypted: "unknown", Note: note})
+		s.Parts = append(s.Parts, p)
 	}
 	for _, l := range f.archiveLines {
 		s.Parts = append(s.Parts, LinePart(l))
@@ -296,7 +307,7 @@ func LinePart(l *holdfastpb.LineKeys) KeyPart {
 	case l.Encrypted && len(l.Keys) == 0:
 		p.Note = "no single key opens all of it"
 	case l.Current:
-		p.Note = "the current line"
+		p.Note, p.TerminalNote = "the current line", "the current timeline"
 	}
 	return p
 }
@@ -346,7 +357,8 @@ func (s *KeyStatus) judgeRotation(members []memberKeys) {
 		return
 	}
 	s.Retirable = older
-	s.Rotation = "No member and no line of the archive needs " + strings.Join(older, " or ") + ". You can move the older keys from the key files to a safe place. " +
+	s.Rotation = "No member and no timeline of the archive needs " + strings.Join(older, " or ") + ". " +
+		"You can move the older keys from the key files to a safe place. " +
 		"Do not destroy them: older backups, copies of volumes and the folders in removed/ still need them."
 	if slices.ContainsFunc(members, func(m memberKeys) bool {
 		return hasKey(m) && slices.ContainsFunc(current, func(id string) bool { return isMaster(id) && !slices.Contains(m.keys.Current, id) })

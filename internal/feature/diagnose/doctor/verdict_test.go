@@ -243,7 +243,8 @@ func TestSurvivorsThatCannotBeCompared(t *testing.T) {
 	}
 }
 
-// TestDivergedMember: the verdict names a member that is ahead of its leader, and does not blame the others for lagging.
+// TestDivergedMember: the verdict names a member that is ahead of its leader, and does not blame the others for
+// lagging.
 func TestDivergedMember(t *testing.T) {
 	t.Parallel()
 	c := model{{id: 1, running: true, index: 10}, {id: 2, running: true, index: 10}, {id: 3, running: true, index: 1e6}}
