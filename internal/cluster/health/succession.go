@@ -175,6 +175,9 @@ func (s *Succession) Decide(now time.Duration, f Leadership) (_ Handover, ok boo
 		if !cause.Urgent() && (s.asking || f.Changing || f.Joint) {
 			break
 		}
+		if !s.mayElect(f, cause) {
+			continue
+		}
 		to, found := s.Best(f, func(v Voter) bool { return s.wouldLeadBetter(now, f, v, cause) && s.mayLead(now, f, v, cause) })
 		if !found {
 			continue
@@ -193,6 +196,16 @@ func (s *Succession) Decide(now time.Duration, f Leadership) (_ Handover, ok boo
 		return h, true
 	}
 	return Handover{}, false
+}
+
+// mayElect reports whether cause justifies an election now. Votes need the syncs of a majority, as commits do. So while
+// nothing commits, a handover would leave the cluster without a leader, who serves reads and keeps sessions alive.
+func (s *Succession) mayElect(f Leadership, cause Cause) bool {
+	// An untrusted leader serves nobody. A lost voter may be the one that the majority lacks.
+	if cause == Untrusted || cause == LostVoter {
+		return true
+	}
+	return f.Commit > s.committed[0] || f.Commit >= s.appended[0]
 }
 
 // wouldLeadBetter reports whether cause is a reason to transfer leadership to v: this leader has that problem, and v
@@ -214,8 +227,7 @@ func (s *Succession) wouldLeadBetter(now time.Duration, f Leadership, v Voter, c
 		if p != nil {
 			slow += p.longStall
 		}
-		stillCommit := f.Commit > s.committed[0] || f.Commit >= s.appended[0]
-		return m.log.lasted >= slow && min(v.Match, s.committed[0]) >= s.unsynced && stillCommit
+		return m.log.lasted >= slow && min(v.Match, s.committed[0]) >= s.unsynced
 	case StalledApplier:
 		return m.found == ApplierStalled && p != nil && m.serves(p) && p.report.Applied > m.facts.Applied
 	case LostVoter:
