@@ -228,8 +228,11 @@ func TestFullDiskEndsWaitingCalls(t *testing.T) {
 		must(nil, observer.SendMsg(&mvccpb.KeyValue{Key: []byte("vacant")}))
 		fillUp(c, full, client)
 		must(client.Revoke(ctx, 1))
+		released := time.Now()
+		if calls.Wait(); time.Since(released) > time.Second {
+			t.Errorf("the lock and the election are passed on after %v", time.Since(released))
+		}
 		expectEnd("Observe", observer.RecvMsg(new(pb.PutRequest)))
-		calls.Wait()
 
 		poller, began := c.Client(c.Members...), time.Now()
 		for range 200 {

@@ -163,13 +163,10 @@ func (o internalClient) abandon(c lockAttempt, end func()) func() {
 	o.s.attempts.hold(string(c.key))
 	go func() {
 		defer end()
-		for began := time.Now(); time.Since(began) < abandonTimeout; {
+		for began := time.Now(); !tryDelete() && time.Since(began) < abandonTimeout; {
 			select {
 			case <-time.After(abandonRetryInterval):
 			case <-o.s.Stopping:
-				return
-			}
-			if tryDelete() {
 				return
 			}
 		}

@@ -22,6 +22,10 @@ const fullDiskWait = 7 * time.Second
 // paused watch blocks no other client.
 const fullDiskSilence = time.Minute
 
+// fullDiskQueueWait is how long a Lock or Campaign waits: only until the monitor's next check, because its key blocks
+// the clients of healthy members. The member has already used up the allowance that bridges a short lack of space.
+const fullDiskQueueWait time.Duration = 0
+
 // errDiskStaysFull ends a call that may have written a key. So it must not be the refusal that invites a retry
 // (invariant 8).
 var errDiskStaysFull = status.Error(codes.Unavailable,
@@ -29,16 +33,19 @@ var errDiskStaysFull = status.Error(codes.Unavailable,
 
 // A waiter is a call of Lock, Campaign or Observe.
 type waiter struct {
-	start  time.Time
-	cancel context.CancelCauseFunc
+	start    time.Time
+	patience time.Duration // how long it waits for room
+	cancel   context.CancelCauseFunc
 }
 
-// whileDiskHasRoom runs the handler of a waiter, with a context that ends if the disk stays full. The handler then
-// gives up its place in the queue, as if its client had left.
-func (o *streamMonitor) whileDiskHasRoom(ctx context.Context, handler func(context.Context) error) error {
+// whileDiskHasRoom runs the handler of a waiter, with a context that ends if the disk stays full for patience.
+// The handler then gives up its place in the queue, as if its client had left.
+func (o *streamMonitor) whileDiskHasRoom(
+	ctx context.Context, patience time.Duration, handler func(context.Context) error,
+) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	w := &waiter{time.Now(), cancel}
+	w := &waiter{time.Now(), patience, cancel}
 	o.mu.Lock()
 	o.mu.waiters[w] = struct{}{}
 	o.start()
@@ -65,7 +72,7 @@ func (o *streamMonitor) endForFullDisk(hadRoom time.Time) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for w := range o.mu.waiters {
-		if waited(w.start) >= fullDiskWait {
+		if waited(w.start) >= w.patience {
 			w.cancel(errDiskStaysFull)
 		}
 	}

@@ -24,7 +24,7 @@ func registerLocks(s *Server) {
 	}
 	waiting := func(h rawHandler) rawHandler {
 		return func(ctx context.Context, request []byte) (a *answer, err error) {
-			err = s.monitor.whileDiskHasRoom(ctx, func(ctx context.Context) (err error) {
+			err = s.monitor.whileDiskHasRoom(ctx, fullDiskQueueWait, func(ctx context.Context) (err error) {
 				a, err = h(ctx, request)
 				return err
 			})
@@ -34,7 +34,7 @@ func registerLocks(s *Server) {
 	lock, campaign := waiting(withHeader(l.Lock)), waiting(withHeader(l.Campaign))
 	observe := func(stream grpc.ServerStream, request []byte) error {
 		send := func(r *locks.Response) error { return stream.SendMsg(s.newAnswer(r.Revision, r.Body)) }
-		return s.monitor.whileDiskHasRoom(stream.Context(), func(ctx context.Context) error {
+		return s.monitor.whileDiskHasRoom(stream.Context(), fullDiskWait, func(ctx context.Context) error {
 			return l.Observe(ctx, request, send)
 		})
 	}
