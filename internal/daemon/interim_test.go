@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -115,5 +116,28 @@ func TestRenewalsPassLargeWriteOfFollower(t *testing.T) {
 		if took := time.Since(began); took > 24*time.Second {
 			t.Errorf("12 renewals with pauses of a second take %v, so they have waited for the write", took)
 		}
+	})
+}
+
+// A renewal does not wait for the applier, even if no other member can answer it (machine.Lookahead).
+func TestRenewalsPassStalledApplier(t *testing.T) {
+	membertest.Virtual(t, func(t *testing.T) {
+		c, must := membertest.NewCluster(t, 1, defaultTimeouts...), mustSucceed(t)
+		var stalled atomic.Bool
+		c.Members[0].Options.Env.BeforeApply = func() {
+			for stalled.Load() {
+				time.Sleep(100 * time.Millisecond)
+			}
+		}
+		c.Start(c.Members...)
+		client := c.Client(c.Leader())
+		lease, err := client.Grant(t.Context(), 5)
+		must(lease, err)
+		stalled.Store(true)
+		defer stalled.Store(false)
+		time.Sleep(time.Second)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		must(client.KeepAliveOnce(ctx, lease.ID))
 	})
 }

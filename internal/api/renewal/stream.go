@@ -54,6 +54,7 @@ func (s *Stream) Renew(id ident.LeaseID) {
 	s.mu.unanswered++
 	alone := s.mu.unanswered == 1 // with earlier requests open, this one must wait for their responses
 	s.mu.Unlock()
+	// npm's etcd3 keeps its process alive for a TTL if a later write overtakes the response to its first keep-alive.
 	// If other members could have ended the lease meanwhile, the renewal has to go through the log.
 	if n := s.r.node; alone && n.Current() {
 		now, leading := n.ClusterTime()
