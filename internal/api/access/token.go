@@ -65,6 +65,9 @@ func (c *Control) SimpleTokenOf(ctx context.Context) (command.TokenID, bool) {
 	return tokenID(token), ok && c.o.Tokens.simple
 }
 
+// TokenTTL returns for how long a token that this member issues is valid without a use.
+func (c *Control) TokenTTL() time.Duration { return c.o.Tokens.ttl }
+
 // AuthoriseRenewalByToken authorises a renewal for another member, whose client has shown the token with this ID. An ID
 // is no secret, so it must never come from a client.
 func (c *Control) AuthoriseRenewalByToken(ctx context.Context, token command.TokenID, lease ident.LeaseID) error {
@@ -79,11 +82,9 @@ func (c *Control) AuthoriseRenewalByToken(ctx context.Context, token command.Tok
 	return err
 }
 
-// Authenticate exchanges a password for a token. It starts again if the password may have changed meanwhile.
+// Authenticate exchanges a password for a token. It starts again if the password may have changed meanwhile. The caller
+// must have called AwaitUsers, or an old password could be accepted.
 func (c *Control) Authenticate(ctx context.Context, name, password string) (token string, err error) {
-	if err := c.AwaitUsers(ctx, name); err != nil {
-		return "", err
-	}
 	for range MaxAuthorisations {
 		users := c.node.Auth().Snapshot()
 		if !users.Enabled() {

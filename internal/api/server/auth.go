@@ -7,6 +7,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"holdfast/internal/api/rpcerror"
+	"holdfast/internal/lib/clientkind"
 	"holdfast/internal/state/auth"
 	"holdfast/internal/state/command"
 )
@@ -61,11 +62,34 @@ func (a *authServer) AuthStatus(ctx context.Context, _ *pb.AuthStatusRequest) (*
 func (a *authServer) Authenticate(ctx context.Context, r *pb.AuthenticateRequest) (*pb.AuthenticateResponse, error) {
 	password := r.Password
 	r.Password = ""
+	if err := a.awaitUsersForLogin(ctx, r.Name); err != nil {
+		return nil, a.s.readFailed(err)
+	}
 	token, err := a.s.Access.Authenticate(ctx, r.Name, password)
 	if err != nil {
 		return nil, a.s.readFailed(err)
 	}
 	return &pb.AuthenticateResponse{Header: a.s.currentHeader(), Token: token}, nil
+}
+
+// awaitUsersForLogin waits until this member has the user's current password. It turns clientv3 away if the member
+// becomes unhealthy meanwhile, because that client's leases and watches all wait for the login.
+func (a *authServer) awaitUsersForLogin(ctx context.Context, name string) error {
+	if clientkind.Of(ctx) != clientkind.Go {
+		return a.s.Access.AwaitUsers(ctx, name)
+	}
+	for {
+		_, changed := a.s.o.Health()
+		if err := a.s.refuseRead(ctx); err != nil { // safe, because the token is not proposed yet
+			return err
+		}
+		interrupted, err := untilClosed(ctx, changed, func(ctx context.Context) error {
+			return a.s.Access.AwaitUsers(ctx, name)
+		})
+		if !interrupted {
+			return err
+		}
+	}
 }
 
 // UserAdd adds a user.

@@ -22,6 +22,8 @@ type keepAliveCall struct {
 	renewals *renewal.Stream
 	sent     []renewal.Response // only Flush uses sent and head
 	head     []byte
+
+	tokenShown time.Time // see keepTokenAlive; requests are served one at a time
 }
 
 // openKeepAlive returns the stream handler of a call of Lease.LeaseKeepAlive.
@@ -64,6 +66,9 @@ func (k *keepAliveCall) serve(request []byte, mayWait bool) error {
 	}
 	if k.s.node.Auth().Snapshot().Enabled() {
 		err = k.s.Access.AuthoriseRenewal(k.call.Context(), access.AsApplied, id)
+		if err == nil {
+			k.keepTokenAlive(id)
+		}
 	}
 	if err != nil && mayWait {
 		err = k.confirmDenial(id)
@@ -88,27 +93,39 @@ func (k *keepAliveCall) confirmDenial(id ident.LeaseID) error {
 			time.Sleep(t.wait) // KeepAliveOnce returns without a pause
 			return errStreamMoves
 		}
-		sameHealth, cancel := untilClosed(ctx, changed)
-		err := k.s.Access.AuthoriseRenewal(sameHealth, access.Current, id)
-		interrupted := sameHealth.Err() != nil && ctx.Err() == nil
-		cancel()
+		interrupted, err := untilClosed(ctx, changed, func(ctx context.Context) error {
+			return k.s.Access.AuthoriseRenewal(ctx, access.Current, id)
+		})
 		if err == nil || !interrupted {
 			return err
 		}
 	}
 }
 
-// untilClosed returns a context that also ends when a channel is closed.
-func untilClosed(ctx context.Context, closed <-chan struct{}) (context.Context, context.CancelFunc) {
-	ctx, cancel := context.WithCancel(ctx)
+// untilClosed calls f with a context that also ends when c is closed. interrupted says that it has ended so.
+func untilClosed(ctx context.Context, c <-chan struct{}, f func(context.Context) error) (interrupted bool, _ error) {
+	inner, cancel := context.WithCancel(ctx)
+	defer cancel()
 	go func() {
 		select {
-		case <-closed:
+		case <-c:
 			cancel()
-		case <-ctx.Done():
+		case <-inner.Done():
 		}
 	}()
-	return ctx, cancel
+	err := f(inner)
+	return inner.Err() != nil && ctx.Err() == nil, err
+}
+
+// keepTokenAlive shows the stream's token to the leader a few times in each TTL, while the others go on without this
+// member. Its cluster time stands still then, so it logs no use, and would find the token expired when it catches up.
+func (k *keepAliveCall) keepTokenAlive(id ident.LeaseID) {
+	state, _ := k.s.o.Health()
+	if !state.MajorityElsewhere || time.Since(k.tokenShown) < k.s.Access.TokenTTL()/8 {
+		return
+	}
+	k.tokenShown = time.Now()
+	go k.s.leaderAllowsRenewal(k.call.Context(), id) // the leader logs the use; the renewal is already authorised
 }
 
 // mayRenewRequest is the request of node.CallMayRenew, in JSON.

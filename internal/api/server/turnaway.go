@@ -120,20 +120,22 @@ func (s *Server) turnsAway() bool {
 }
 
 // refuseIfUnhealthy returns an error that sends the client to another member, or nil if the call is to be served. It
-// may wait. After a long time without a leader, a login is served unless a majority works elsewhere, for those who
-// recover the cluster. Until then it is refused too, because clientv3 logs in before it opens a stream again.
+// may wait.
 func (s *Server) refuseIfUnhealthy(ctx context.Context, m *method, request []byte) error {
 	state, _ := s.o.Health()
 	if !state.TurnsAway || !s.needsMajority(m, request) {
 		return nil
 	}
-	if (m.name == "Authenticate" || m.name == "AuthStatus") && s.longLeaderless() && !state.MajorityElsewhere {
+	// Without any majority, those who recover the cluster get etcd's timeout. But a member that is cut off looks the
+	// same. clientv3 logs in before each stream, and gives a watch up if that login times out. So it is always refused.
+	timesOut := m.name == "AuthStatus" || m.name == "Authenticate" && clientkind.Of(ctx) != clientkind.Go
+	if timesOut && s.longLeaderless() && !state.MajorityElsewhere {
 		return nil
 	}
 	return s.turnAway(ctx, m.callKind(), request)
 }
 
-// refuseRead is refuseIfUnhealthy for a linearizable read. Only handlers that never propose may call it.
+// refuseRead is refuseIfUnhealthy for a linearizable read. The handler must not have proposed anything.
 func (s *Server) refuseRead(ctx context.Context) error { return s.turnAway(ctx, unaryCall, nil) }
 
 // treatmentOf returns how a member in this state treats a call, and false if it does so as etcd does.
