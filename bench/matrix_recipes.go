@@ -35,7 +35,8 @@ var recipes = []recipe{
 	{newcomers, 1, time.Second, callTimeout, (*matrixRun).newClients},
 	{"short-watches", 1, recipePause, callTimeout, (*matrixRun).shortWatches},
 	{"mutex", 2, recipePause, callTimeout, (*matrixRun).mutex},
-	{"lock-service", 1, recipePause, 3 * callTimeout, (*matrixRun).lockService},
+	// On every system, a rival at a stalled member can block the lock for the whole longCourse.
+	{"lock-service", 1, recipePause, 4 * callTimeout, (*matrixRun).lockService},
 }
 
 // recipeSessions are the clients with a lasting lease and watches in these scenes.
