@@ -188,7 +188,10 @@ func TestUnhealthyWithoutLeader(t *testing.T) {
 	f := newFakeNode(t)
 	_, address := serve(t, f, Options{Health: newHealthSwitch(alone).get, Settings: config.Config{ElectionTimeout: time.Hour}})
 	conn := dial(t, address)
-	for since, want := range map[time.Duration][2]error{2 * time.Hour: {errTryAnother, errTryAnother}, 3 * time.Hour: {rpctypes.ErrGRPCNoLeader, errTryAnother}} {
+	for since, want := range map[time.Duration][2]error{
+		2 * time.Hour: {errTryAnother, errTryAnother},
+		3 * time.Hour: {rpctypes.ErrGRPCNoLeader, errTryAnother},
+	} {
 		f.set(func(f *fakeNode) { f.mu.status.Leader, f.mu.status.Leaderless = 0, time.Now().Add(-since) })
 		_, required := pb.NewKVClient(conn).Put(clientv3.WithRequireLeader(asClientV3(timeout(t))), &pb.PutRequest{Key: []byte("a")})
 		_, plain := pb.NewKVClient(conn).Put(asClientV3(timeout(t)), &pb.PutRequest{Key: []byte("a")})

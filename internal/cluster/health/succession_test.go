@@ -59,9 +59,9 @@ func TestCauses(t *testing.T) {
 		"a slow log in a majority": {func(l *leading) {
 			l.members[0].logStalls, l.Voters[0].Match, l.Commit = true, 9, 9
 		}, 0, 0},
-		"a priority while nothing commits":   {func(l *leading) { l.Voters[1].Priority, l.Commit = 1, 9 }, 0, 0},
-		"an applier while nothing commits":   {func(l *leading) { l.members[0].applierStalls, l.Commit = true, 9 }, 0, 0},
-		"a lost voter while nothing commits": {func(l *leading) { l.sever(0, 1); l.Commit = 9 }, 3, LostVoter},
+		"a priority without commits":   {func(l *leading) { l.Voters[1].Priority, l.Commit = 1, 9 }, 0, 0},
+		"an applier without commits":   {func(l *leading) { l.members[0].applierStalls, l.Commit = true, 9 }, 0, 0},
+		"a lost voter without commits": {func(l *leading) { l.sever(0, 1); l.Commit = 9 }, 3, LostVoter},
 		"an applier, during a change": {func(l *leading) {
 			l.members[0].applierStalls, l.members[1].applierStalls, l.Changing = true, true, true
 		}, 3, StalledApplier},
