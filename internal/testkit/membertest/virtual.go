@@ -10,7 +10,6 @@ import (
 	"strings"
 	"testing"
 	"time"
-	_ "unsafe" // for go:linkname
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
@@ -19,16 +18,8 @@ import (
 
 	"holdfast/internal/testkit/memnet"
 	"holdfast/internal/testkit/servertest"
+	_ "holdfast/internal/testkit/virtualtime/clientwatch" // watches must not stop the clock
 )
-
-// neverDone is the channel that clientv3 gives the contexts of its watch streams, and never closes. It
-// is made outside of any bubble, so virtual time would stand still while a watch is open. A nil
-// channel means the same to a context.
-//
-//go:linkname neverDone go.etcd.io/etcd/client/v3.valCtxCh
-var neverDone chan struct{}
-
-func init() { neverDone = nil }
 
 // Virtual is memnet.Virtual: it runs test in virtual time, with a network in memory.
 func Virtual(t *testing.T, test func(t *testing.T)) {

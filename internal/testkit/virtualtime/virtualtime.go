@@ -8,17 +8,32 @@ import (
 	"sync"
 	"testing"
 	"testing/synctest"
+	"time"
 )
 
-// Test is synctest.Test. With the race detector it runs on one processor. In Go 1.26 all timers of a bubble share one
-// state of the detector, and the process crashes when two of them fire at once (go.dev/issue/78156). The detector finds
-// races on one processor too.
+// Test is synctest.Test with ProtectRaceDetector.
 func Test(t *testing.T, test func(t *testing.T)) {
 	t.Helper()
-	if detectsRaces() {
-		defer useOneProcessor()()
-	}
+	defer ProtectRaceDetector()()
 	synctest.Test(t, test)
+}
+
+// ProtectRaceDetector limits a process with the race detector to one processor, until restore is called. In Go 1.26
+// all timers of a bubble share one state of the detector, and the process crashes when two of them fire at once
+// (go.dev/issue/78156). The detector finds races on one processor too.
+func ProtectRaceDetector() (restore func()) {
+	if !detectsRaces() {
+		return func() {}
+	}
+	return useOneProcessor()
+}
+
+// Active reports whether the calling goroutine runs in virtual time.
+func Active() bool {
+	// Package synctest has no such function. But only a bubble's clock lacks the monotonic reading, which Round
+	// strips and == compares.
+	now := time.Now()
+	return now == now.Round(0)
 }
 
 var detectsRaces = sync.OnceValue(func() bool {
