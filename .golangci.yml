@@ -71,7 +71,7 @@ linters:
       - text: tunes the whole process
         path: _test\.go$|^(bench|cmd|test|internal/cli|internal/testkit)/
       - text: crash the race detector
-        path: ^(bench|internal/testkit/virtualtime)/
+        path: ^(bench|holdfasttest|internal/testkit/virtualtime)/
       # A comment need not begin with the name, and the comment of a type covers its constants.
       - text: "exported: (comment on|exported const)"
         linters: [revive]

@@ -6,24 +6,36 @@
 //	}
 //
 // The members run in the process of the test. They listen on free ports of the loopback interface, keep their files in
-// memory, and stop when the test ends. Only the goroutine of the test may call the methods of this package.
+// memory, and stop when the test ends. Only the goroutine of the test may call the methods of Cluster and Member.
 //
-// The members write no log, and cannot serve snapshots, which need a disk. Package holdfast starts members that do both.
+// The members write no log, and cannot serve snapshots, which need a disk. Package holdfast starts members that do
+// both.
+//
+// # Faults
+//
+// A [Member] can be stopped, crashed, restarted, and cut off from the other members. A [Client] can be cut off from
+// the cluster, and can lose the response to a write.
+//
+// # Virtual time
+//
+// Members that are started inside [testing/synctest.Test] use its clock, so a test need not wait for leases and
+// timeouts. Their network is then in memory, and only the clients of this package and those made from
+// [Client.Config] reach it. With the race detector, GOMAXPROCS is 1 until such a test ends.
+//
+// docs/go-tests.md has the limits of virtual time, and says what importing this package does to a module.
 package holdfasttest
 
 import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"go.uber.org/zap"
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/backoff"
 
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/daemon"
@@ -45,7 +57,9 @@ type Cluster struct {
 	Members []*Member
 	Client  *clientv3.Client // uses all members
 
-	t TB
+	t         TB
+	network   *network
+	endpoints []string
 }
 
 // Member is one member. Its endpoint and its data stay the same across restarts.
@@ -55,6 +69,7 @@ type Member struct {
 
 	t       TB
 	network *network
+	address string // for clients
 	peer    string // the address for other members
 	config  daemon.Config
 	files   vfs.FS
@@ -76,12 +91,14 @@ func StartCluster(t TB, flags ...string) *Cluster {
 
 func start(t TB, size int, flags []string) *Cluster {
 	t.Helper()
-	c, network := &Cluster{t: t}, newNetwork()
-	var peers, endpoints []string
+	network := newNetwork(t)
+	c := &Cluster{t: t, network: network}
+	var peers []string
 	for i := range size {
-		m := &Member{t: t, network: network, peer: network.reserve(t), Endpoint: "http://" + network.reserve(t), files: vfs.NewMem()}
+		m := &Member{t: t, network: network, peer: network.reserve(t), address: network.reserve(t), files: vfs.NewMem()}
+		m.Endpoint = "http://" + m.address
 		t.Cleanup(m.Stop)
-		c.Members, endpoints = append(c.Members, m), append(endpoints, m.Endpoint)
+		c.Members, c.endpoints = append(c.Members, m), append(c.endpoints, m.Endpoint)
 		peers = append(peers, fmt.Sprintf("m%d=http://%s", i, m.peer))
 	}
 	for i, m := range c.Members {
@@ -92,6 +109,7 @@ func start(t TB, size int, flags []string) *Cluster {
 			"--block-cache-bytes=8MiB", "--bcrypt-cost=4",
 		}, flags...)...)
 		check(t, "read the flags", err)
+		check(t, "read the flags", checkVirtualTime(&m.config))
 	}
 	var starts sync.WaitGroup
 	failures := make([]error, size)
@@ -101,9 +119,9 @@ func start(t TB, size int, flags []string) *Cluster {
 	starts.Wait()
 	check(t, "start", errors.Join(failures...))
 	for _, m := range c.Members {
-		m.Client = connect(t, m.Endpoint)
+		m.Client = m.NewClient().Client
 	}
-	c.Client = connect(t, endpoints...)
+	c.Client = c.NewClient().Client
 	c.Leader()
 	return c
 }
@@ -111,23 +129,17 @@ func start(t TB, size int, flags []string) *Cluster {
 func (m *Member) start() (err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
+	m.network.revive(m.peer, m.address)
 	m.running, err = daemon.Start(ctx, m.config, daemon.Options{
 		FS:    m.files,
 		Sizes: wiring.Sizes{SegmentBytes: 256 << 10, MemTableBytes: 4 << 20}, // small files make the start fast
-		Env:   daemon.Environment{Listen: m.network.listen, Dial: m.network.dialer(m.peer)},
+		Env:   daemon.Environment{Listen: m.network.listen, Dial: m.dial},
 	})
 	return err
 }
 
-// connect returns a client that notices a restart soon, and is closed when the test ends.
-func connect(t TB, endpoints ...string) *clientv3.Client {
-	t.Helper()
-	pause := backoff.Config{BaseDelay: 10 * time.Millisecond, Multiplier: 1.5, MaxDelay: 100 * time.Millisecond}
-	client, err := clientv3.New(clientv3.Config{Endpoints: endpoints, Logger: zap.NewNop(),
-		DialOptions: []grpc.DialOption{grpc.WithConnectParams(grpc.ConnectParams{Backoff: pause, MinConnectTimeout: timeout})}})
-	check(t, "connect", err)
-	t.Cleanup(func() { _ = client.Close() })
-	return client
+func (m *Member) dial(ctx context.Context, kind, address string) (net.Conn, error) {
+	return m.network.dial(ctx, m.peer, kind, address)
 }
 
 // Stop stops the member as SIGTERM does, unless it is stopped already.
@@ -135,9 +147,34 @@ func (m *Member) Stop() {
 	m.t.Helper()
 	if running := m.running; running != nil {
 		m.running = nil
+		defer m.network.refuse(m.peer, m.address)
 		if err := running.Close(); !errors.Is(err, node.ErrRemoved) {
 			check(m.t, "stop", err)
 		}
+	}
+}
+
+// errCrashed is the failure with which Crash ends a member.
+var errCrashed = errors.New("the test has crashed this member")
+
+// Crash ends the member as SIGKILL does, unless it is stopped already. Its connections break, pending calls get no
+// response, and a leader does not hand over. Restart recovers every acknowledged write from the member's log.
+func (m *Member) Crash() {
+	m.t.Helper()
+	running := m.running
+	if running == nil {
+		return
+	}
+	m.running = nil
+	// The connections go first, so that nobody hears what the member says while its goroutines end.
+	m.network.crash(m.peer, m.address)
+	// Once the member knows of a failure, Close skips --shutdown-delay and does not flush the store.
+	running.Node().Fail(errCrashed)
+	<-running.Done()
+	err := running.Close()
+	expected := errors.Is(err, errCrashed) || errors.Is(err, node.ErrRemoved)
+	if !expected || errors.Is(err, daemon.ErrStillOpen) {
+		check(m.t, "crash", err)
 	}
 }
 
@@ -150,10 +187,10 @@ func (m *Member) Restart() {
 
 // Isolate cuts the member off from the other members, until Reconnect. Clients still reach it, so calls of
 // Cluster.Client can time out, as they would with a real partition.
-func (m *Member) Isolate() { m.network.setIsolated(m.peer, true) }
+func (m *Member) Isolate() { m.network.isolate(m.peer) }
 
 // Reconnect ends Isolate.
-func (m *Member) Reconnect() { m.network.setIsolated(m.peer, false) }
+func (m *Member) Reconnect() { m.network.reconnect(m.peer) }
 
 // Leader waits until a member leads and reaches a quorum, and returns it. After a minute the test fails.
 func (c *Cluster) Leader() *Member {

@@ -16,7 +16,9 @@ var layers = []string{
 	"internal/lib", "internal/holdfastpb", "internal/config",
 	"internal/storage", "internal/state", "internal/cluster",
 	"internal/feature/migrate", "internal/feature/recovery", "internal/feature/audit", "internal/feature/diagnose",
-	"internal/api", "internal/daemon", ".", "holdfasttest", "holdfastpb", "internal/cli", "cmd", "internal/testkit", "test", "examples",
+	"internal/api", "internal/daemon", ".",
+	"internal/testkit/virtualtime", "internal/testkit/memnet", // holdfasttest shares these with our own tests
+	"holdfasttest", "holdfastpb", "internal/cli", "cmd", "internal/testkit", "test", "examples",
 }
 
 // layerOf returns the position in layers of the package in dir, or -1.
