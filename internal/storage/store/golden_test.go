@@ -79,6 +79,14 @@ func TestLocalRecordLayouts(t *testing.T) {
 		t.Errorf("the purge reads as %#x, %v", mark, err)
 	}
 
+	db.UseBlobs()
+	mustAll(t, separateAll(t, db))
+	separated, found, err := Get(db.DB, separatedKey, "read the record")
+	if !found {
+		t.Errorf("the search for large values has left no record: %v", err)
+	}
+	golden(t, "local-separated-1.bin", slices.Concat(separatedKey, separated))
+
 	position := ident.Position{Index: 3, Term: 4}
 	golden(t, "local-adopted-1.bin", slices.Concat(adoptedKey, encodeAdopted(position)))
 	if got, err := decodeAdopted(encodeAdopted(position)); got != position || err != nil {
