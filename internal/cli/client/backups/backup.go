@@ -140,6 +140,9 @@ func takeBackup(ctx context.Context, c *connect.Connector, cmd *cobra.Command, p
 		return err
 	}
 	defer func() { err = errors.Join(err, dir.Close()) }()
+	if o.keep > 0 {
+		dir.ReadAll() // the member must be asked about each chain, or those of other clusters would be removed
+	}
 	if err := dir.UseKeys(ctx, keys.Ring); err != nil {
 		return err
 	}

@@ -138,8 +138,9 @@ func TestSupersededFilesStayPacked(t *testing.T) {
 	put(t, fs, "000002-full.backup", append(d.Chains()[1][0].encode(), make([]byte, 1<<20)...)) // without a footer
 	pack(t, fs, "000002-full.backup", ".gz", gzipWriter)
 	d = open(t, fs)
+	d.ReadAll()
 	if problem := d.Chains()[1][0].Problem; problem != nil {
-		t.Errorf("Open has read the file to its end: %v", problem)
+		t.Errorf("ReadAll has read the file to its end: %v", problem)
 	}
 	if removed, _, err := d.Prune(t.Context(), 2, noneForeign); len(removed) > 0 || err != nil {
 		t.Errorf("removed %v, %v", removed, err)

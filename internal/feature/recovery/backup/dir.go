@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"math"
 	"regexp"
 	"slices"
 	"strconv"
@@ -130,6 +131,7 @@ type Dir struct {
 	path   string
 	lock   io.Closer
 	chains []Chain
+	unread []string // the names of the backups before chains; see ReadAll
 
 	// See UseKeys.
 	ring      *crypt.Keyring
@@ -138,7 +140,7 @@ type Dir struct {
 }
 
 // Open creates the directory if it does not exist, locks it against other writers, and deletes the files of
-// interrupted runs. The errors are ErrInUse and those of the file system.
+// interrupted runs. It reads only the last chain. The errors are ErrInUse and those of the file system.
 func Open(fs vfs.FS, path string) (*Dir, error) {
 	if err := directory.MakeDir(fs, path); err != nil {
 		return nil, fmt.Errorf("make the directory for backups: %w", err)
@@ -160,13 +162,34 @@ func Open(fs vfs.FS, path string) (*Dir, error) {
 			}
 		}
 	}
-	return &Dir{fs: fs, path: path, lock: lock, chains: chainsOf(fs, path, entries, lastFull(entries))}, nil
+	d := &Dir{fs: fs, path: path, lock: lock, unread: entries}
+	d.readFrom(lastFull(entries), 0)
+	return d, nil
 }
+
+// readFrom adds the chains of the unread files from a number on. The number is 0 or that of a full backup, so no chain
+// is divided. checkFrom is that of chainsOf.
+func (d *Dir) readFrom(number, checkFrom uint64) {
+	var earlier, wanted []string
+	for _, name := range d.unread {
+		switch {
+		case !namePattern.MatchString(name):
+		case numberIn(name) < number:
+			earlier = append(earlier, name)
+		default:
+			wanted = append(wanted, name)
+		}
+	}
+	d.chains, d.unread = append(chainsOf(d.fs, d.path, wanted, checkFrom), d.chains...), earlier
+}
+
+// ReadAll adds the superseded chains to Chains. Without pruning their number grows for ever, so Open leaves them out.
+func (d *Dir) ReadAll() { d.readFrom(0, math.MaxUint64) }
 
 // Close releases the lock.
 func (d *Dir) Close() error { return d.lock.Close() }
 
-// Chains returns the chains in the directory, oldest first.
+// Chains returns the chains that were read or written, oldest first.
 func (d *Dir) Chains() []Chain { return d.chains }
 
 // Last returns the last file. ok is false if there is none, or if its chain has an unusable file,
@@ -187,7 +210,7 @@ func numberIn(name string) uint64 {
 }
 
 // restorable reports whether the full backup of a chain is usable. Older chains are deleted on the strength of the
-// answer, so it reads the end of the file if Open has not.
+// answer, so it reads the end of the file if ReadAll has not.
 func (d *Dir) restorable(chain Chain) bool {
 	if full := chain[0]; full.Problem == nil && full.headerOnly {
 		return firstUsableCopy(d.fs, d.path, []string{full.Name}, 0).Problem == nil
@@ -200,6 +223,7 @@ func (d *Dir) restorable(chain Chain) bool {
 // A chain that the given keys do not open neither counts nor goes, because the keys may be the wrong ones; locked names the first
 // file of each old chain that stays for that reason. Nor does a chain count or go for which foreign is true.
 func (d *Dir) Prune(ctx context.Context, n int, foreign func(Chain) bool) (removed, locked []string, err error) {
+	d.ReadAll()
 	firstKept := len(d.chains)
 	for restorable := 0; firstKept > 0 && restorable < n; firstKept-- {
 		if chain := d.chains[firstKept-1]; !foreign(chain) && !chain.locked(ctx, d.ring) && d.restorable(chain) {

@@ -118,7 +118,11 @@ func (d *Dir) CheckKeys(ctx context.Context) error {
 		if crypt.IsKeyProblem(err) {
 			return fmt.Errorf("%s: %w", f.Name, err)
 		}
-		break
+		return nil
 	}
-	return nil
+	if len(d.unread) == 0 {
+		return nil
+	}
+	d.ReadAll() // damage to the last chain must not make an encrypted directory look plain
+	return d.CheckKeys(ctx)
 }

@@ -183,3 +183,24 @@ func TestLockedChains(t *testing.T) {
 		t.Errorf("removed and left are %s, and %d is missing: %v", got, FirstMissing(d.chains), err)
 	}
 }
+
+// Open reads only the last chain. If that is too damaged to show whether a key is needed, an earlier one does.
+func TestEarlierChainsAreReadOnDemand(t *testing.T) {
+	fs := vfs.NewMem()
+	d := open(t, fs)
+	check(t, d.UseKeys(t.Context(), crypttest.Keyring(t)))
+	write(t, d, 0, 10)
+	write(t, d, 10, 20)
+	check(t, d.Close())
+	put(t, fs, "000003-full.backup", []byte("damaged"))
+	d = open(t, fs)
+	if len(d.Chains()) != 1 {
+		t.Errorf("Open has read %s", describe(d.Chains()))
+	}
+	if err := d.CheckKeys(t.Context()); !crypt.IsKeyProblem(err) {
+		t.Errorf("a run without the key: %v", err)
+	}
+	if got, want := describe(d.Chains()), describe(list(t, fs)); got != want {
+		t.Errorf("the chains are %s, want %s", got, want)
+	}
+}
