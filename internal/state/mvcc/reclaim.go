@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"sync/atomic"
 
 	"holdfast/internal/storage/store"
 )
@@ -15,6 +16,9 @@ import (
 const (
 	// versionOverhead is about what a version takes in tables in addition to its row, in bytes.
 	versionOverhead = 64
+	// keyCopies is how often a deleted version has its key outside its row: in the store's key, in the history, and in
+	// the deletion.
+	keyCopies = 3
 	// Deletions are merged if the deleted versions are one part in garbageShare of all versions.
 	garbageShare = 8
 )
@@ -52,15 +56,29 @@ func (s *Store) Space() (Space, error) {
 	c := s.Counts()
 	deletable, _ := s.replaced.split(s.deletableRevision())
 	compacted, history := s.replaced.split(s.Compacted())
+	// With long keys most garbage lies outside the rows. Keys that compress well make this too high, so the caller also
+	// looks at Files.
+	overhead := max(versionOverhead, keyCopies*s.keyLength.published.Load())
 	return Space{
 		Files:    int64(g.Files),
 		Retained: c.LiveBytes + history + (c.Versions-s.unsweptVersions())*versionOverhead,
-		Garbage:  deletable + (s.unsweptVersions()+s.unmergedVersions())*versionOverhead + int64(g.Waste+g.Obsolete),
+		Garbage:  deletable + (s.unsweptVersions()+s.unmergedVersions())*overhead + int64(g.Waste+g.Obsolete),
 		Pinned:   max(compacted-deletable, 0) + int64(g.Pinned),
 		Due:      !s.db.Manual() && (g.Wasteful || s.needsMerge()),
 		Removing: g.Obsolete > 0,
 	}, err
 }
+
+// meanLength is a moving average of about the last meanLengthSamples lengths. Only the applier changes it.
+type meanLength struct {
+	sum       int64
+	published atomic.Int64
+}
+
+const meanLengthSamples = 1024
+
+func (m *meanLength) add(length int) { m.sum += int64(length) - m.sum/meanLengthSamples }
+func (m *meanLength) publish()       { m.published.Store(m.sum / meanLengthSamples) }
 
 // unsweptVersions estimates how many versions wait to be deleted, as if each revision had replaced equally many.
 func (s *Store) unsweptVersions() int64 {

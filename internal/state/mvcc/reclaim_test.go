@@ -81,6 +81,20 @@ func TestSizes(t *testing.T) {
 	}
 }
 
+// The garbage of long keys is several times the size of their rows, and is measured so.
+func TestGarbageOfLongKeys(t *testing.T) {
+	w := newHarness(t, vfs.NewMem(), Options{})
+	key := make([]byte, 1000)
+	for i := range int64(2000) {
+		rand.New(rand.NewSource(i / 2)).Read(key)
+		w.put(string(key), "x")
+	}
+	w.compact(w.s.Revision())
+	if rows, s := 1000*int64(len(key)), w.space(); s.Garbage < 3*rows || s.Garbage > 5*rows {
+		t.Errorf("after %d bytes of rows were compacted: %+v", rows, s)
+	}
+}
+
 // The sums of replaced rows stay few, and close to the exact ones.
 func TestReplacedBytes(t *testing.T) {
 	random := rand.New(rand.NewSource(1))

@@ -167,6 +167,7 @@ func (s *Store) Publish(w *Writer) {
 	}
 	s.setCounts(w.counts.LiveKeys, w.counts.LiveBytes, w.counts.Versions)
 	s.replaced.add(w.revision, w.replaced)
+	s.keyLength.publish()
 	s.rangeCounts.publish(w.deltas, !w.overflowed, w.counts.LiveKeys, w.revision)
 	s.published.L.Lock()
 	s.revision.Store(int64(w.revision))
@@ -343,6 +344,7 @@ func (w *Writer) recordChange(p pendingWrite, prev Row, previous ident.Revision,
 	w.history = appendChange(w.history[:0], change{deleted: p.deleted, previous: previous, key: key})
 	w.batch.Set(w.key, w.history)
 	w.recordOrder(p, repeated)
+	w.store.keyLength.add(len(key))
 	if !repeated {
 		w.counts.Versions++
 	}
