@@ -65,6 +65,10 @@ func (r *spaceReading) urgency() float64 {
 	return min(max((share-calmShare)/(urgentShare-calmShare), 0), 1)
 }
 
+// freeable returns the garbage that operators are told of. Garbage falls only when the reclaimer has merged the whole
+// store. Until then it includes what Pebble's own merges have freed, and can be many times the size of the files.
+func (r *spaceReading) freeable() int64 { return max(min(r.Garbage, r.Files-r.Retained), 0) }
+
 // lastingPinned returns Pinned, once it has lasted for pinnedPatience.
 func (r *spaceReading) lastingPinned() int64 {
 	if r.at-r.pinnedSince < pinnedPatience {

@@ -57,3 +57,13 @@ func TestTimeBudget(t *testing.T) {
 		}
 	}
 }
+
+// No more garbage is reported than the files have room for.
+func TestFreeable(t *testing.T) {
+	for files, want := range map[int64]int64{50: 0, 220: 120, 5000: 1600} {
+		r := spaceReading{Space: mvcc.Space{Files: files, Retained: 100, Garbage: 1600}}
+		if got := r.freeable(); got != want {
+			t.Errorf("%+v: %d bytes can be freed, want %d", r.Space, got, want)
+		}
+	}
+}

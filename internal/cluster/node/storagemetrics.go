@@ -15,7 +15,7 @@ func reportStorage(n *Node, r metric.Report) {
 	r.Gauge("holdfast_live_bytes", "Bytes of the live keys and values. The quota counts these.", float64(sizes.Live))
 	space := n.current.Load().space.Load()
 	r.Gauge("holdfast_garbage_bytes", "Bytes of the store that the member can free; an estimate.",
-		float64(space.Garbage))
+		float64(space.freeable()))
 	r.Gauge("holdfast_pinned_bytes", "Bytes that backups, the archive or slow readers keep from being freed.",
 		float64(space.lastingPinned()))
 	for limit, f := range map[string]*spaceForecast{"disk": &n.Space.diskForecast, "quota": &n.Space.quotaForecast} {
