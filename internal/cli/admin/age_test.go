@@ -16,27 +16,34 @@ import (
 )
 
 // restore --at and get --at need fewer than 100 requests in an archive of ARCHIVE_DAYS days. The times are the last
-// before a base backup, which need the most files.
+// before a base backup, which need the most files. In the last minute, whose segments are not merged yet, they need
+// little more than one request for each file.
 func TestRequestsDoNotGrowWithAge(t *testing.T) {
 	days := int(servertest.FromEnv(t, "ARCHIVE_DAYS", 8))
 	place := &failing{Store: objstore.Directory(vfs.NewMem(), "place")}
-	bases := writeBusyDays(t, place, days)
-	for _, day := range []int{1, days} {
-		at := " --at=" + bases[day].Add(-time.Minute).Format(time.RFC3339)
-		for _, line := range []string{"restore place --data-dir=new" + at, "get k --from=place" + at} {
+	bases, end := writeBusyDays(t, place, days)
+	for at, limit := range map[time.Time]int64{
+		bases[1].Add(-time.Minute):      50,
+		bases[days-1].Add(-time.Minute): 50,
+		end.Add(-3 * time.Minute):       100,
+		end.Add(-time.Second):           100 + archive.FanIn,
+	} {
+		for _, line := range []string{"restore place --data-dir=new", "get k --from=place"} {
+			line += " --at=" + at.Format(time.RFC3339)
 			place.requests.Store(0)
 			program := &tool{objects: place, fs: waltest.HeadersOnly(vfs.NewMem())}
 			_, _, err := program.execute(strings.Fields(line)...)
 			check(t, err)
-			if t.Logf("%s: %d requests", line, place.requests.Load()); place.requests.Load() >= 100 {
-				t.Error("too many requests")
+			if t.Logf("%s: %d requests", line, place.requests.Load()); place.requests.Load() >= limit {
+				t.Errorf("want fewer than %d requests", limit)
 			}
 		}
 	}
 }
 
-// writeBusyDays writes a timeline with a restore point in each second, and returns the times of its base backups.
-func writeBusyDays(t *testing.T, place objstore.Store, days int) (bases []time.Time) {
+// writeBusyDays writes a timeline with a restore point in each second, and returns the times of its base backups and of
+// its end. It ends with the most files that can follow a base backup.
+func writeBusyDays(t *testing.T, place objstore.Store, days int) (bases []time.Time, end time.Time) {
 	timeline := archive.Timeline{ObjectStore: place, Folder: archive.TimelineFolder(1)}
 	point := archive.RestorePoint{Time: time.Unix(1e9, 0), Position: archive.Position{Revision: 1, Index: 1}, Term: 1}
 	check(t, timeline.WriteOrigin(t.Context(), archive.Origin{Cluster: 1, Began: point.Time, Revision: 1}))
@@ -49,22 +56,28 @@ func writeBusyDays(t *testing.T, place objstore.Store, days int) (bases []time.T
 		f.Times = archive.TimeRangeOf(points)
 		check(t, place.Put(t.Context(), timeline.Path(&f), content.Bytes()))
 	}
-	points := make([]archive.RestorePoint, archive.FanIn*archive.FanIn)
-	for len(bases) <= days {
-		if len(bases) == 0 || point.Time.Sub(bases[len(bases)-1]) >= 24*time.Hour {
-			write(archive.BaseBackup, archive.Position{}, point)
-			bases = append(bases, point.Time)
+	writeSegments := func(level archive.Level, count, seconds int) {
+		points := make([]archive.RestorePoint, seconds)
+		for range count {
+			start := point.Position
+			for i := range points {
+				point.Time, point.FirstRestorable = point.Time.Add(time.Second), point.Position.Revision+1
+				point.Position.Revision += 100
+				point.Position.Index += 100
+				points[i] = point
+			}
+			write(level, start, points...)
 		}
-		start := point.Position
-		for i := range points {
-			point.Time, point.FirstRestorable = point.Time.Add(time.Second), point.Position.Revision+1
-			point.Position.Revision += 100
-			point.Position.Index += 100
-			points[i] = point
-		}
-		write(archive.HourlySegment, start, points...)
 	}
-	return bases
+	const hourlySeconds = archive.FanIn * archive.FanIn
+	for range days {
+		write(archive.BaseBackup, archive.Position{}, point)
+		bases = append(bases, point.Time)
+		writeSegments(archive.HourlySegment, 24*60*60/hourlySeconds, hourlySeconds)
+	}
+	writeSegments(archive.MergedSegment, archive.FanIn-1, archive.FanIn)
+	writeSegments(archive.Segment, archive.FanIn-1, 1)
+	return bases, point.Time
 }
 
 // The archiver names files of all levels with their times.

@@ -109,6 +109,15 @@ func (t *tool) listTimelines(ctx context.Context, place string, keys connect.Key
 	return archive.Summarize(ctx, b, archive.NewKeys(keys.Ring))
 }
 
+// openTimelines is listTimelines for a command that goes on to read keys from them.
+func (t *tool) openTimelines(ctx context.Context, place string, keys connect.Keys) ([]archive.Summary, error) {
+	b, err := t.openObjectStore(place)
+	if err != nil {
+		return nil, err
+	}
+	return archive.Summarize(ctx, objstore.WithCache(b), archive.NewKeys(keys.Ring))
+}
+
 // checkReadable returns an error if keys do not open a timeline, or if they refuse it because it is plain.
 func checkReadable(place string, s *archive.Summary, keys connect.Keys) error {
 	switch {

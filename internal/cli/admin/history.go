@@ -28,7 +28,7 @@ func OpenArchive(ctx context.Context, place string, keys connect.Keys, cluster c
 // for each history of each cluster. If the cluster does not name its folder, those of unrelated clusters are
 // left out; if it has written none, all are kept, with a warning.
 func (t *tool) openHistory(ctx context.Context, place string, keys connect.Keys, cluster connect.TargetCluster) (connect.HistoryReader, error) {
-	timelines, err := t.listTimelines(ctx, place, keys)
+	timelines, err := t.openTimelines(ctx, place, keys)
 	if err != nil {
 		return nil, err
 	}
@@ -95,8 +95,7 @@ func (p *archiveHistory) choose(revision int64) (archive.Summary, error) {
 
 // reader returns the reader of a timeline and of those before it. An earlier timeline that cannot be opened is an error
 // if r asks for changes since then. Otherwise the history ends there, and says why.
-func (p *archiveHistory) reader(s archive.Summary, r *holdfastpb.VersionsRequest) *history.Reader {
-	p.answered = &s
+func (p *archiveHistory) reader(last archive.Timeline, r *holdfastpb.VersionsRequest) *history.Reader {
 	links := func(ctx context.Context, timeline *archive.Timeline) (history.Link, error) {
 		link, err := p.link(ctx, timeline)
 		byRevision := r.Since > 0 && r.Since <= int64(link.Origin.Revision)
@@ -107,7 +106,7 @@ func (p *archiveHistory) reader(s archive.Summary, r *holdfastpb.VersionsRequest
 		p.followed[timeline.Folder] = link
 		return link, err
 	}
-	return &history.Reader{Archive: history.NewArchive(timelineSource{s.Timeline}, links)}
+	return &history.Reader{Archive: history.NewArchive(timelineSource{last}, links)}
 }
 
 // Keys reads keys as of a revision or a time from the archive. For a time it
@@ -115,7 +114,8 @@ func (p *archiveHistory) reader(s archive.Summary, r *holdfastpb.VersionsRequest
 // requests for that revision read the same history.
 func (p *archiveHistory) Keys(ctx context.Context, r *holdfastpb.KeysRequest, visit func(*holdfastpb.KeysResponse) error) error {
 	var stateTime int64 // the time of the state, if a time is asked for
-	if r.Time != 0 {
+	byTime := r.Time != 0
+	if byTime {
 		want := archive.RecoveryTarget{KeysOnly: true}
 		if r.Time != connect.LastState {
 			want.Time = time.Unix(0, r.Time)
@@ -132,7 +132,12 @@ func (p *archiveHistory) Keys(ctx context.Context, r *holdfastpb.KeysRequest, vi
 	if err != nil {
 		return err
 	}
-	return p.reader(s, &holdfastpb.VersionsRequest{}).Keys(ctx, r, func(part *holdfastpb.KeysResponse) error {
+	p.answered = &s
+	timeline := s.Timeline
+	if byTime {
+		timeline = s.AsListed() // these files have the revision that locate has found
+	}
+	return p.reader(timeline, &holdfastpb.VersionsRequest{}).Keys(ctx, r, func(part *holdfastpb.KeysResponse) error {
 		if part.Revision > 0 {
 			part.Time = stateTime
 		}
@@ -146,7 +151,8 @@ func (p *archiveHistory) Versions(ctx context.Context, r *holdfastpb.VersionsReq
 	if err != nil {
 		return err
 	}
-	return p.reader(s, r).Versions(ctx, r, visit)
+	p.answered = &s
+	return p.reader(s.Timeline, r).Versions(ctx, r, visit)
 }
 
 // link returns what precedes a timeline: its recorded parent, or else the last related timeline that begins at a lower

@@ -90,7 +90,7 @@ func (t *tool) restoreCommand() *cobra.Command {
 			if info, err := os.Stat(o.From); err == nil && !info.IsDir() {
 				return restoreBackups(cmd, o, keys, want) // it says what to do with a file
 			}
-			switch timelines, err := t.listTimelines(cmd.Context(), o.From, keys); {
+			switch timelines, err := t.openTimelines(cmd.Context(), o.From, keys); {
 			case err != nil:
 				return err
 			case len(timelines) > 0:
@@ -207,8 +207,14 @@ func (t *tool) restoreArchive(cmd *cobra.Command, o restore.Options, keys connec
 		timelines = append(timelines, beside...)
 	}
 	raiseAbove(cmd, &o, plan.Target.Revision, slices.MaxFunc(timelines, func(a, b archive.Summary) int { return cmp.Compare(a.Last, b.Last) }).Last)
+	if objstore.IsRemote(place) {
+		plan.Timeline.ReadAhead = bucketReadAhead
+	}
 	return restorePlan(cmd, o, place, plan)
 }
+
+// bucketReadAhead is the memory that a restore spends on larger requests. Each request to a bucket costs a round trip.
+const bucketReadAhead = 32 << 20
 
 // restorePlan makes a data directory from the files that plan lists in the
 // archive folder place. If one turns out to be unusable, it plans again for the

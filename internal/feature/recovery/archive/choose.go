@@ -26,6 +26,21 @@ type Summary struct {
 
 	guessed bool // the timeline has no record of its origin
 	setBack bool // it ends before it began, so Began may be from a clock that was ahead
+	listed  *listing
+}
+
+// listing is the contents of a timeline's folders. progress was listed first, so files has all that it names.
+type listing struct {
+	progress Progress
+	files    []File
+}
+
+// AsListed returns the timeline with the files that Summarize has found, which saves listing them again. It is for
+// reads that follow at once: files that a merge replaces stay only for a quarter of an hour.
+func (s *Summary) AsListed() Timeline {
+	tl := s.Timeline
+	tl.listed = s.listed
+	return tl
 }
 
 // Summarize returns the timelines in an object store, in the order in which they began. It leaves out folders that never had a file.
@@ -66,6 +81,7 @@ func (tl *Timeline) summary(ctx context.Context) (Summary, error) {
 	if err != nil {
 		return s, err
 	}
+	s.listed = &listing{progress, files}
 	err = s.findOrigin(ctx, tl, files)
 	var end RestorePoint
 	if err == nil {

@@ -85,6 +85,9 @@ func (tl *Timeline) ListProgress(ctx context.Context) (all []Progress, err error
 
 // LastProgress returns the last progress record.
 func (tl *Timeline) LastProgress(ctx context.Context) (Progress, error) {
+	if tl.listed != nil {
+		return tl.listed.progress, nil
+	}
 	all, err := tl.ListProgress(ctx)
 	if len(all) == 0 {
 		return Progress{}, err

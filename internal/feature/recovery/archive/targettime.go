@@ -24,12 +24,15 @@ const precision = 1500 * time.Millisecond
 // Locate chooses the timeline that has the wanted state, and returns it with the plan to restore that state. own is the folder of
 // the asking cluster's timeline, or "". A time after the end of a timeline is a gap, and not just a warning, if the cluster's
 // next timeline begins at a higher revision. The Summary is set whenever a timeline was chosen.
+// Locate sees only the files that existed when all was made.
 func Locate(ctx context.Context, all []Summary, own string, want RecoveryTarget) (Summary, Plan, error) {
 	s, err := Choose(all, own, want)
 	if err != nil {
 		return s, Plan{}, err
 	}
-	plan, err := s.Timeline.Find(ctx, want)
+	listed := s.AsListed()
+	plan, err := listed.Find(ctx, want)
+	plan.Timeline = s.Timeline // if a long restore loses a file, its next plan needs a new list
 	if end, ok := errors.AsType[*BeyondError](plan.Warning); ok {
 		for _, next := range all {
 			if next.Cluster == s.Cluster && next.Began.After(want.Time) && next.Revision > end.Known.Position.Revision {

@@ -18,8 +18,10 @@ type Timeline struct {
 	ObjectStore objstore.Store // as it is; see Objects
 	Folder      string         // "" if the bucket begins at the folder of the timeline
 	Keys        *Keys          // nil without --encryption-key
+	ReadAhead   int64          // bytes of memory that OpenAll may use to save requests
 
 	encrypted *encryptedStore // nil if the timeline is plain
+	listed    *listing        // if not nil, Files and LastProgress answer from it; see Summary.AsListed
 }
 
 // Timelines returns the timelines in an object store, ordered by name. The root of the store may itself be a timeline. It unwraps no
@@ -67,6 +69,9 @@ func (tl *Timeline) join(name string) string {
 
 // Files returns the files of the timeline, level by level.
 func (tl *Timeline) Files(ctx context.Context) ([]File, error) {
+	if tl.listed != nil {
+		return slices.Clone(tl.listed.files), nil
+	}
 	var files []File
 	// A merge writes the new file before it removes the old ones. In the order of the levels, a list
 	// that is made meanwhile has the one or the others.
@@ -103,9 +108,9 @@ func (tl *Timeline) FilesAfter(ctx context.Context, level Level, last File) ([]F
 // Open returns a Reader of a file, after checking that its header fits its name. The error is a FileError.
 func (tl *Timeline) Open(ctx context.Context, f *File) (*Reader, error) {
 	if f.Level == HourlySegment {
-		return tl.open(ctx, f, hourlyHeadBytes)
+		return tl.open(ctx, f, hourlyHeadBytes, 0)
 	}
-	return tl.open(ctx, f, 0)
+	return tl.open(ctx, f, 0, 0)
 }
 
 // hourlyHeadBytes is enough for the header and the restore points of an hourly segment.
@@ -119,10 +124,10 @@ func (r *Reader) matches(f *File) bool {
 	return r.Header.Level == f.Level && r.Header.Start == f.Start && r.LastPoint().Position == f.End
 }
 
-// open is Open for a caller who expects to read so many bytes.
-func (tl *Timeline) open(ctx context.Context, f *File, expected int64) (*Reader, error) {
+// open is Open for a caller who expects to read so many bytes; see objstore.Reader.Expect.
+func (tl *Timeline) open(ctx context.Context, f *File, expected, buffer int64) (*Reader, error) {
 	content := objstore.NewReader(ctx, tl.Objects(), tl.Path(f))
-	content.Expect(expected)
+	content.Expect(expected, buffer)
 	r, err := NewReader(content)
 	if err == nil && !r.matches(f) {
 		err = fmt.Errorf("%w: its header does not match its name", ErrDamaged)
@@ -159,7 +164,11 @@ func InParallel[T, R any](items []T, read func(*T) (R, error)) ([]R, error) {
 
 // OpenAll returns a Reader for each file, for a caller who reads all their rows.
 func (tl *Timeline) OpenAll(ctx context.Context, files []File) ([]*Reader, error) {
-	return InParallel(files, func(f *File) (*Reader, error) { return tl.open(ctx, f, f.Size) })
+	// The files are read side by side, so they share ReadAhead in proportion to their sizes.
+	share := float64(tl.ReadAhead) / float64(max(TotalSize(files), 1))
+	return InParallel(files, func(f *File) (*Reader, error) {
+		return tl.open(ctx, f, f.Size, int64(share*float64(f.Size)))
+	})
 }
 
 // FileError is a failure to read a file.

@@ -77,10 +77,11 @@ type Upload interface {
 }
 
 // A Reader first reads firstReadBytes bytes, which is enough for the head of most files, and then more and
-// more at a time.
+// more at a time, up to defaultReadBytes. Expect can raise that to maxReadBytes.
 const (
-	firstReadBytes = 4 << 10
-	maxReadBytes   = 256 << 10
+	firstReadBytes   = 4 << 10
+	defaultReadBytes = 256 << 10
+	maxReadBytes     = 4 << 20
 )
 
 // Reader reads an object, or a part of one.
@@ -102,12 +103,14 @@ func NewReader(ctx context.Context, b Store, name string) *Reader {
 
 // NewSection returns a Reader of length bytes of an object, from offset on.
 func NewSection(ctx context.Context, b Store, name string, offset, length int64) *Reader {
-	return &Reader{ctx: ctx, store: b, name: name, at: offset, until: offset + length, next: maxReadBytes}
+	return &Reader{ctx: ctx, store: b, name: name, at: offset, until: offset + length, next: defaultReadBytes}
 }
 
-// Expect says that n bytes will be read, which saves the short first requests.
-func (r *Reader) Expect(n int64) {
-	r.next = max(r.next, int(min(n+1, maxReadBytes))) // one more byte shows whether the object ends there
+// Expect says that n bytes will be read, which saves the short first requests. buffer is how many bytes the Reader
+// may hold in memory, or 0 for the default.
+func (r *Reader) Expect(n, buffer int64) {
+	buffer = min(max(buffer, defaultReadBytes), maxReadBytes)
+	r.next = max(r.next, int(min(n+1, buffer))) // one more byte shows whether the object ends there
 }
 
 // Read implements io.Reader.
@@ -123,7 +126,7 @@ func (r *Reader) Read(p []byte) (int, error) {
 		}
 		r.at += int64(len(b))
 		r.rest, r.ended = b, len(b) < want || r.at == r.until
-		r.next = min(4*r.next, maxReadBytes)
+		r.next = max(r.next, min(4*r.next, defaultReadBytes))
 		if len(b) == 0 {
 			return 0, io.EOF
 		}
