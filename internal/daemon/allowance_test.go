@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -80,6 +82,41 @@ func TestSmallWritesOverQuota(t *testing.T) {
 			t.Fatal(err)
 		}
 		expectSmallWrites(c, rpctypes.ErrNoSpace)
+	})
+}
+
+// Writes that wait for their turn when the quota is reached need the allowance too. A leak among them is refused, and
+// overwrites are applied once.
+func TestWaitingWritesNeedSpace(t *testing.T) {
+	membertest.Virtual(t, func(t *testing.T) {
+		const quota, size = 1 << 20, 30_000
+		c := membertest.NewCluster(t, 1, fmt.Sprint("--quota-backend-bytes=", quota))
+		m := c.Members[0]
+		m.Options.Env.BeforeApply = func() { time.Sleep(100 * time.Millisecond) }
+		c.Start(m)
+		client := c.Client(m)
+		c.Put(client, "rewritten", strings.Repeat("x", size))
+		var flood sync.WaitGroup
+		var leaked atomic.Int64
+		for i := range 200 {
+			flood.Go(func() {
+				if err := putWithin(client, time.Minute, fmt.Sprint("leak/", i), size); err == nil {
+					leaked.Add(1)
+				} else if !errors.Is(err, rpctypes.ErrNoSpace) {
+					t.Error(err)
+				}
+			})
+		}
+		time.Sleep(10 * time.Millisecond)
+		c.Put(client, "rewritten", strings.Repeat("y", size))
+		flood.Wait()
+		r, err := client.Get(t.Context(), "leak/", clientv3.WithPrefix(), clientv3.WithCountOnly())
+		if err != nil || r.Count != leaked.Load() || r.Header.Revision != 3+r.Count {
+			t.Fatalf("%d keys were acknowledged, and a read returns %v, %v", leaked.Load(), r, err)
+		}
+		if r.Count*size > quota+2<<20 { // the backlog of the log is still applied
+			t.Errorf("the leak has stored %d bytes", r.Count*size)
+		}
 	})
 }
 

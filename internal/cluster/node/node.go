@@ -230,6 +230,7 @@ func New(c Config) *Node {
 	n.applied.Store(new(m.State()))
 	publishStatus(n, n.Replica.State())
 	n.queue.corrupt, n.queue.now, n.queue.limited = n.Corrupt, n.now, n.reportLimited
+	n.queue.noSpace, n.queue.askAllowance = n.Space.refusesGrowth, n.askAllowance
 	n.Trust.mu.corrupt = make(chan struct{})
 	n.Space.noteAlarms()
 	n.Observer.Begin(n)

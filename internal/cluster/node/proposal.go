@@ -32,7 +32,8 @@ type proposal struct {
 	forward  uint64     // the number of its forward while it is bound to another member's term; belongs to the loop
 	detached bool       // the caller has left, or has its answer; the queue drops the proposal when it meets it
 
-	turn admission.Ticket[*proposal] // used if the command has a Demand; see turns.go
+	turn    admission.Ticket[*proposal] // used if the command has a Demand; see turns.go
+	allowed bool                        // the allowance for small writes has counted it; see allowance.go
 
 	reply  machine.Reply
 	err    error
@@ -88,6 +89,9 @@ type proposalQueue struct {
 	now     func() time.Duration                      // the node's time
 	limited func(limitation, string, *command.Demand) // see Node.reportLimited
 
+	noSpace      func() bool       // see Space.refusesGrowth
+	askAllowance func([]*proposal) // see Node.askAllowance
+
 	mu struct {
 		sync.Mutex
 		closed       error                // if set, every new proposal is answered with it
@@ -110,6 +114,7 @@ func newProposalQueue(maxCount, maxBytes int) *proposalQueue {
 	q.pool.New = func() any { return &proposal{done: make(chan struct{}, 1)} }
 	q.now = func() time.Duration { return 0 }
 	q.limited = func(limitation, string, *command.Demand) {}
+	q.noSpace = func() bool { return false }
 	q.mu.pending = make(map[uint64]*proposal)
 	q.mu.turns = admission.NewQueue[*proposal]()
 	return q

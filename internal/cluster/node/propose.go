@@ -58,12 +58,13 @@ func (l *loopState) hasQuorum(connected func(ident.MemberID) bool) bool {
 // others its outcome is unknown: the timeouts, ErrStopped, the error of ctx, and ErrCorrupt, because the member may
 // discover a wrong state while the command is on its way.
 func (n *Node) Propose(ctx context.Context, c command.Command) (machine.Reply, error) {
-	if n.Space.lacksSpaceFor(&c) {
+	needsAllowance := n.Space.lacksSpaceFor(&c)
+	if needsAllowance {
 		if err := n.Space.allow(&c); err != nil {
 			return machine.Reply{}, err
 		}
 	}
-	p, err := n.enqueue(c, nil)
+	p, err := n.enqueue(c, nil, needsAllowance)
 	if err != nil {
 		return machine.Reply{}, err
 	}
@@ -82,7 +83,7 @@ func (n *Node) ProposeAsync(caller Caller, c command.Command) {
 		go n.proposeWithinAllowance(caller, c) // it reads the store, and the caller must not block
 		return
 	}
-	if _, err := n.enqueue(c, caller); err != nil {
+	if _, err := n.enqueue(c, caller, false); err != nil {
 		caller.OnResult(machine.Reply{}, err, false)
 	}
 }
@@ -92,16 +93,35 @@ func (n *Node) proposeWithinAllowance(caller Caller, c command.Command) {
 	defer n.Recover("allowance")
 	err := n.Space.allow(&c)
 	if err == nil {
-		_, err = n.enqueue(c, caller)
+		_, err = n.enqueue(c, caller, true)
 	}
 	if err != nil {
 		caller.OnResult(machine.Reply{}, err, false)
 	}
 }
 
+// askAllowance takes the writes that have left the queue because space ran out before their turn. Those that the
+// allowance accepts wait for a turn again, with their old deadline. None has been in the log, so none is applied twice.
+func (n *Node) askAllowance(writes []*proposal) {
+	defer n.Recover("allowance")
+	n.Space.announce()
+	for _, p := range writes {
+		err := n.Space.allow(&p.command)
+		if err == nil {
+			p.allowed, p.started = true, n.now()
+			_, err = n.queue.add(p)
+		}
+		if err != nil {
+			n.queue.failAll([]*proposal{p}, err)
+		}
+	}
+	n.loop.signal()
+}
+
 // enqueue puts a command into the queue with its origin and deadline, and wakes the loop. It refuses a client's command
 // that is too large, or any while the state is not trusted. caller is nil if the proposer blocks for the reply.
-func (n *Node) enqueue(c command.Command, caller Caller) (*proposal, error) {
+// allowed says that the allowance has counted the command.
+func (n *Node) enqueue(c command.Command, caller Caller, allowed bool) (*proposal, error) {
 	if n.Corrupt() && !isInternal(&c) {
 		return nil, ErrCorrupt
 	}
@@ -110,7 +130,7 @@ func (n *Node) enqueue(c command.Command, caller Caller) (*proposal, error) {
 	}
 	c.Origin = command.Origin{Member: n.Identity.Member, Boot: n.Boot}
 	p := n.queue.pool.Get().(*proposal)
-	p.command, p.caller = c, caller
+	p.command, p.caller, p.allowed = c, caller, allowed
 	p.started = n.now()
 	p.deadline = p.started + n.requestTimeout()
 	first, err := n.queue.add(p)

@@ -188,9 +188,11 @@ func (s *Space) exceeds(bytes int64) bool {
 // rejects reports whether a leader refuses a forwarded command because there is no space. The
 // member that sent it did not know that yet.
 func (s *Space) rejects(c *command.Command) bool {
-	noSpace := s.alarmed() || s.full() && !s.node.Trust.atLeast(Wrong)
-	return noSpace && c.Grows() && !s.allowsForwarded(c)
+	return s.refusesGrowth() && c.Grows() && !s.allowsForwarded(c)
 }
+
+// refusesGrowth reports whether commands that grow the store may enter the log only within the allowance.
+func (s *Space) refusesGrowth() bool { return s.alarmed() || s.full() && !s.node.Trust.atLeast(Wrong) }
 
 // alarmed reports whether a NOSPACE alarm is raised for any member.
 func (s *Space) alarmed() bool {

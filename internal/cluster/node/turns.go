@@ -16,26 +16,43 @@ const noticeableDelay = 500 * time.Millisecond
 
 // admit moves the writes whose turn has come to the list from which entries are packed.
 func (q *proposalQueue) admit() {
-	var gone []*proposal
+	if q.waitingForTurn() == 0 {
+		return
+	}
+	var gone, withoutSpace []*proposal
+	noSpace := q.noSpace() // it takes other locks
 	q.mu.Lock()
-	if waiting, _ := q.mu.turns.Waiting(); waiting > 0 {
-		now := q.now()
-		for t := q.mu.turns.Next(now); t != nil; t = q.mu.turns.Next(now) {
-			p := t.Owner
-			q.makePackable(p)
-			if p.clientGone() {
-				p.detached = true
-				gone = append(gone, q.remove(p.command.Origin.Sequence))
-				continue
-			}
+	now := q.now()
+	for t := q.mu.turns.Next(now); t != nil; t = q.mu.turns.Next(now) {
+		p := t.Owner
+		switch {
+		case p.clientGone():
+			gone = append(gone, q.withdraw(p))
+		case noSpace && !p.allowed && p.command.Demand.Growth > 0:
+			// Space has run out while the write waited. The waiting writes of a flood can be larger than the whole
+			// allowance, so they must ask for it like new ones.
+			withoutSpace = append(withoutSpace, q.withdraw(p))
+		default:
 			// A write that has waited long must not time out just after it has entered the log: its work would be
 			// wasted, and would no longer count as backlog. Without progress the deadline stays, so a cluster without
 			// a majority answers in the usual time.
 			p.deadline += max(0, q.mu.lastReply-p.started)
+			q.makePackable(p)
 		}
 	}
 	q.mu.Unlock()
 	q.failAll(gone, context.Canceled)
+	if len(withoutSpace) > 0 {
+		go q.askAllowance(withoutSpace) // it reads the store, and the loop must not block
+	}
+}
+
+// withdraw removes a write that has just got its turn. No list refers to it yet, so it may be reused or added again.
+// The caller holds the lock.
+func (q *proposalQueue) withdraw(p *proposal) *proposal {
+	p.waits = false // makePackable has not counted it
+	q.forget(p)
+	return p
 }
 
 // clientGone reports whether the client of a write has gone. A caller of Propose removes its proposal by itself.
