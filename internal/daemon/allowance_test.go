@@ -55,9 +55,12 @@ func TestSmallWritesOverQuota(t *testing.T) {
 		for range 10 { // no write fails while the alarm spreads
 			expectSmallWrites(c, nil)
 		}
-		follower.Kill()
-		c.Start(follower)
-		time.Sleep(time.Second)
+		restart := func() {
+			follower.Kill()
+			c.Start(follower)
+			time.Sleep(time.Second)
+		}
+		restart()
 		expectSmallWrites(c, nil)
 
 		culprit := c.Client(follower)
@@ -73,6 +76,8 @@ func TestSmallWritesOverQuota(t *testing.T) {
 		if _, err := culprit.Delete(t.Context(), "leak/", clientv3.WithPrefix()); err != nil {
 			t.Fatal(err)
 		}
+		restart() // there is space again, but the alarm stands for another minute
+		expectSmallWrites(c, nil)
 		time.Sleep(65 * time.Second)
 		expectPuts(c, follower, 1, nil)
 
@@ -81,6 +86,8 @@ func TestSmallWritesOverQuota(t *testing.T) {
 		if _, err := pb.NewMaintenanceClient(culprit.ActiveConnection()).Alarm(t.Context(), raise); err != nil {
 			t.Fatal(err)
 		}
+		expectSmallWrites(c, rpctypes.ErrNoSpace)
+		restart()
 		expectSmallWrites(c, rpctypes.ErrNoSpace)
 	})
 }

@@ -6,6 +6,8 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"go.uber.org/zap"
+
 	"holdfast/internal/cluster/admission"
 	"holdfast/internal/cluster/replica"
 	"holdfast/internal/lib/wakeup"
@@ -17,12 +19,20 @@ import (
 // When space has run out, the small writes of clients go on within an allowance, so that applications stay alive and
 // can remove the cause. Package admission has the rules. This file collects the facts for them.
 
+// NoSpaceFile tells a member after a restart that it has raised its alarm itself. The lack of space may be over by
+// then, for example because the restart has raised the quota.
+type NoSpaceFile struct {
+	Exists bool                    // at the start
+	Set    func(exists bool) error // nil keeps no file
+}
+
 // smallWrites is the part of Space that holds the allowance.
 type smallWrites struct {
 	ranOut       atomic.Bool  // this member's alarm is due to a lack of space, and was not raised by hand
 	leasesBefore atomic.Int64 // the number of leases when there was last no alarm
 	written      atomic.Int64 // see admission.DiskFacts
 
+	kept  bool                           // the value of ranOut that NoSpaceFile was last given; belongs to the flusher
 	meter admission.DiskMeter            // belongs to the flusher
 	disk  atomic.Pointer[admission.Room] // its last result; nil while the disk has space
 
@@ -144,10 +154,24 @@ func (s *Space) noteAlarms() {
 	switch disk, quota := s.Lacks(); {
 	case disk || quota:
 		s.small.ranOut.Store(true)
-	case !s.ownAlarm():
+	case !s.ownAlarm() && !starting: // during a start, the entry of the alarm may not be applied yet
 		s.small.ranOut.Store(false)
-	case starting && s.NearQuota():
-		s.small.ranOut.Store(true) // the request that did not fit is forgotten, and the alarm will not clear itself
+	case starting && s.ownAlarm() && s.NearQuota():
+		s.small.ranOut.Store(true) // older releases keep no NoSpaceFile, and this alarm will not clear itself
+	}
+}
+
+// keepCause brings NoSpaceFile up to date. Only the flusher calls it.
+func (s *Space) keepCause() {
+	ranOut, set := s.small.ranOut.Load(), s.node.NoSpaceFile.Set
+	if set == nil || ranOut == s.small.kept {
+		return
+	}
+	s.small.kept = ranOut
+	// A disk without any room refuses the file. That is safe: without it, the member refuses more writes, not fewer.
+	if err := set(ranOut); err != nil {
+		s.node.Logger.Warn("the cause of the alarm NOSPACE cannot be recorded; "+
+			"after a restart, small writes may be refused until the alarm clears", zap.Error(err))
 	}
 }
 

@@ -92,6 +92,7 @@ type Config struct {
 
 	FS           vfs.FS // for the stores that snapshots fill, and to ask for the free space of Settings.DataDir
 	MinFreeBytes uint64 // with less free space, commands that grow the store are refused; 0 means no check
+	NoSpaceFile  NoSpaceFile
 
 	// The store is flushed when the log above its durable index has more bytes or entries than these, or is older.
 	FlushLogBytes   int64         // 0 means 64 MiB
@@ -232,6 +233,8 @@ func New(c Config) *Node {
 	n.queue.corrupt, n.queue.now, n.queue.limited = n.Corrupt, n.now, n.reportLimited
 	n.queue.noSpace, n.queue.askAllowance = n.Space.refusesGrowth, n.askAllowance
 	n.Trust.mu.corrupt = make(chan struct{})
+	n.Space.small.ranOut.Store(c.NoSpaceFile.Exists)
+	n.Space.small.kept = c.NoSpaceFile.Exists
 	n.Space.noteAlarms()
 	n.Observer.Begin(n)
 	metric.Collect(c.Registerer, func(r metric.Report) { report(n, r) })

@@ -99,6 +99,7 @@ func (s *Space) check() {
 		s.announce()
 	}
 	s.noteAlarms()
+	s.keepCause()
 	if s.logged != short {
 		s.logged = short
 		n.flusher.logSpaceChange(short, free, n.MinFreeBytes, cause)

@@ -293,6 +293,7 @@ func (m *Member) open() error {
 		Events:          m.o.Events,
 		BeforeApply:     m.o.BeforeApply,
 		Writers:         m.debt.writers,
+		NoSpaceFile:     node.NoSpaceFile{Exists: m.marks.RanOutOfSpace, Set: dir.SetRanOutOfSpace},
 	})
 	m.state, m.db = nil, nil // they belong to the node, which may replace them
 	m.times.Begin(m.node.KV().Revision(), m.node.Clock.Wall())

@@ -13,6 +13,7 @@
 //	FORCED         from the start with which the member became a cluster of its own until the next normal start
 //	QUARANTINE     only while the current store is known to be wrong, with the reason (see Quarantine)
 //	INCARNATIONS   known incarnations of the other members
+//	NOSPACE        only from a lack of space until the alarm for it is cleared
 //	DIVERGED       only if the member has committed entries that a leader lacks, with the proof
 //	DISOWNED       only if the cluster refuses the directory, with the reason
 //	REFUSED        only after a start was refused beside another cluster or a majority: why, and at which peer URLs
@@ -137,7 +138,7 @@ const (
 
 // sealedNames are the text files of the directory. Each is written through a temporary file.
 var sealedNames = []string{formatName, keysName, storeName, markerName, restoringName, forcedName, quarantineName, incarnationsName, disownedName, newClusterName, walDirName,
-	divergedName,
+	divergedName, noSpaceName,
 	pledgeName, WitnessName, RefusalName, servedName, removingName, memberName}
 
 // Options are the settings for opening a directory.

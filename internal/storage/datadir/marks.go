@@ -2,12 +2,13 @@ package datadir
 
 // Marks has the contents of the optional files that affect the start of a member.
 type Marks struct {
-	Quarantine Quarantine // the zero value if the store is not in quarantine
-	Divergence string     // the proof that a leader lacks entries that the member has committed, or ""
-	NewCluster uint32     // version of the state machine with which a new cluster must begin, or 0
+	Quarantine    Quarantine // the zero value if the store is not in quarantine
+	RanOutOfSpace bool       // see Dir.SetRanOutOfSpace
+	Divergence    string     // the proof that a leader lacks entries that the member has committed, or ""
+	NewCluster    uint32     // version of the state machine with which a new cluster must begin, or 0
 }
 
-// Marks reads the files DISOWNED, QUARANTINE, DIVERGED and NEW. An error means that the member must not
+// Marks reads the files DISOWNED, QUARANTINE, DIVERGED, NOSPACE and NEW. An error means that the member must not
 // start: one of them is damaged or unreadable, the log is that of another directory, or the cluster refuses the directory (ErrDisowned).
 // The member's start and the checks of a stopped member all call it, so that they agree.
 func (d *Dir) Marks() (m Marks, err error) {
@@ -19,6 +20,9 @@ func (d *Dir) Marks() (m Marks, err error) {
 	}
 	if m.Quarantine, _, err = d.Quarantine(); err != nil {
 		return Marks{}, err
+	}
+	if m.RanOutOfSpace, err = d.RanOutOfSpace(); err != nil {
+		return m, err
 	}
 	if m.Divergence, err = d.Divergence(); err != nil {
 		return Marks{}, err
