@@ -28,6 +28,9 @@ func TestFloodWaitsBeforeTheLog(t *testing.T) {
 			unchanged := clientv3.Compare(clientv3.ModRevision("a/").WithPrefix(), "=", 0)
 			_, _ = to.client.Txn(ctx).If(unchanged).Then(clientv3.OpPut("b", "")).Commit()
 		},
+		"IgnoreValue": func(ctx context.Context, to target) {
+			_, _ = to.client.Put(ctx, "b", "", clientv3.WithIgnoreValue())
+		},
 		"JSON": func(ctx context.Context, to target) {
 			to.post(ctx, "/v3/kv/deleterange", `{"key": "YQ==", "range_end": "Yg=="}`)
 		},

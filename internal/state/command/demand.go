@@ -27,6 +27,7 @@ func (d *Demand) Describe(request any) bool {
 	switch r := request.(type) {
 	case *Put:
 		d.Growth, d.Operations = r.Growth(), 1
+		d.Scans = r.IgnoreValue // the stored value is written again, however large it is
 	case *LeaseGrant:
 		d.Growth, d.Operations = LeaseGrowth, 1
 	case *DeleteRange:
@@ -57,6 +58,8 @@ func (d *Demand) addBranch(branch []Op) (reads int) {
 		case op.Range != nil:
 			reads++
 			d.Scans = d.Scans || op.Range.Interval.Shape != Point
+		case op.Put != nil:
+			d.Scans = d.Scans || op.Put.IgnoreValue
 		case op.Delete != nil:
 			d.Scans = d.Scans || op.Delete.Interval.Shape != Point
 		case op.Txn != nil:
