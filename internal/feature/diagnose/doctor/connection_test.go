@@ -262,6 +262,16 @@ func TestAdviceFitsTheCause(t *testing.T) {
 	if v := summary(1, "holdfast_live_bytes 4e9", noSpace).Verdict; v.Next != "" || !strings.Contains(fmt.Sprint(v.Steps), "--quota-backend-bytes") {
 		t.Errorf("for a reached quota: %+v", v)
 	}
+	const disk = "\nholdfast_setting{name=\"min-free-bytes\"} 2e8\nholdfast_disk_free_bytes "
+	for metrics, want := range map[string]string{
+		"holdfast_live_bytes 4.2e9" + disk + "9e9": "less than 3.5 GB, or raise --quota-backend-bytes above 4.8 GB",
+		"holdfast_live_bytes 3.3e9" + disk + "1e8": "Free space on the member's disk",
+		"holdfast_live_bytes 1e9" + disk + "9e9":   "has space now", // no reason to discard the history
+	} {
+		if v := summary(1, metrics, noSpace).Verdict; v.Next != "" || !strings.Contains(fmt.Sprint(v.Steps), want) {
+			t.Errorf("for %q: %+v", metrics, v)
+		}
+	}
 	unchanged := func(*holdfastpb.OverviewResponse) {}
 	for bytes, want := range map[string]bool{"5e9": true, "5e5": false} {
 		facts := fmt.Sprint(summary(1, "holdfast_pinned_bytes "+bytes, unchanged).Facts)

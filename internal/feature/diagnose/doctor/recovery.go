@@ -59,8 +59,11 @@ const (
 	adviceAlarmClears = " The alarm then clears itself within a minute."
 	adviceNoSpace     = "Free space on the member's disk or enlarge it, or delete keys and compact." + adviceAlarmClears
 	adviceNoFiles     = "The member cannot create files. Free inodes (df -i) or space on the disks of its data directory and of --wal-dir." + adviceAlarmClears
-	adviceQuota       = "The keys and values take {live}, and the quota is {quota}. Delete keys, or raise --quota-backend-bytes." + adviceAlarmClears
-	adviceHistory     = "The keys and values take {live}; the rest of the store is history. Discard it up to the current revision: " +
+	adviceQuota       = "The keys and values take {live}, and the quota is {quota}. " +
+		"Delete keys until they take less than {target}, " +
+		"or raise --quota-backend-bytes above {needed} on every member." + adviceAlarmClears
+	adviceHasSpace = "The member has space now, so the alarm clears itself within a minute."
+	adviceHistory  = "The keys and values take {live}; the rest of the store is history. Discard it up to the current revision: " +
 		"\"holdfast compaction {revision}\"." + adviceAlarmClears + " If it stays, enlarge the disk."
 	adviceRetention = "\nTo prevent this, set --auto-compaction-retention=1h on every member. " +
 		"For Kubernetes, leave it at 0 and shorten kube-apiserver's --etcd-compaction-interval."
@@ -245,11 +248,17 @@ func (f *facts) addNoSpace(r *findingList, id uint64) {
 	if m := f.stateOf(id); m != nil {
 		live, quota, revision := m.liveBytes(), m.status.DbSizeQuota, m.status.Header.Revision
 		pairs = append(pairs, "live", shell.Size(live), "quota", shell.Size(quota), "revision", fmt.Sprint(revision))
-		missing := m.metrics.value("holdfast_setting", "name", "min-free-bytes") - m.metrics.value("holdfast_disk_free_bytes")
-		if quota > 0 && float64(live) > f.limits.QuotaShare*float64(quota) {
+		// The alarm clears itself an eighth below the quota, and an eighth above the reserve of the disk.
+		reserve := m.metrics.value("holdfast_setting", "name", "min-free-bytes")
+		free := m.metrics.value("holdfast_disk_free_bytes")
+		missing := reserve*9/8 - free
+		if target := quota / 8 * 7; quota > 0 && live > target {
 			advice = adviceQuota
+			pairs = append(pairs, "target", shell.Size(target), "needed", shell.Size(live/7*8))
 		} else if why := fmt.Sprint(m.status.Errors); strings.Contains(why, "inodes") || strings.Contains(why, "--wal-dir") { // see node.NoSpaceReason
 			advice = adviceNoFiles
+		} else if free > 4*reserve { // with less, a shortage returns whenever the log grows
+			advice = adviceHasSpace
 		} else if revision > int64(m.metrics.value("etcd_debugging_mvcc_compact_revision")) && float64(m.status.DbSize) >= missing {
 			advice = adviceHistory
 			if policy := m.metrics.value("holdfast_setting", "name", "auto-compaction"); policy == 0 {
