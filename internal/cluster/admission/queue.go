@@ -13,6 +13,7 @@ type Queue[T any] struct {
 	small, costly lane[T]
 	base          baseLatency
 	aged          time.Duration // when the lanes were last aged
+	observed      Load          // at the last call of Observe
 
 	waiting, waitingBytes int
 	// heaviest is the flow with the most waiting work, or nil. Flows are compared with it when they get a write and
@@ -121,6 +122,7 @@ func (q *Queue[T]) Applied(t *Ticket[T], took, committed, now time.Duration) {
 		l.scanWork = average(l.scanWork, took)
 	}
 	l.done += t.charged
+	q.base.load.ownBytes += int64(t.size)
 	// The base latency leaves out the applier, whose backlog may come from a flood at another member.
 	base := q.base.observe(committed-t.admitted, now)
 	l.window = windowFor(l.done-t.doneBefore, now-t.admitted, base)

@@ -49,6 +49,7 @@ func simulateOver(commit link, clients ...*client) {
 	var log []*write
 	var now, applierFree time.Duration
 	var connections uint64
+	var load Load
 	appendToLog := func(w *write) {
 		w.committed = commit(now, w.size)
 		applierFree = max(applierFree, w.committed) + w.client.cost
@@ -60,6 +61,7 @@ func simulateOver(commit link, clients ...*client) {
 			queues[c.member].Applied(&w.Ticket, c.cost, w.committed, now)
 			queues[c.member].Remove(&w.Ticket)
 			c.pending--
+			load.Bytes, load.Busy = load.Bytes+int64(c.size), load.Busy+c.cost
 			if now > warmUp {
 				c.worked, c.longest = c.worked+c.cost, max(c.longest, now-max(w.sent, warmUp))
 			}
@@ -78,6 +80,7 @@ func simulateOver(commit link, clients ...*client) {
 			}
 		}
 		for _, q := range queues {
+			q.Observe(load)
 			q.Tick(now)
 			for t := q.Next(now); t != nil; t = q.Next(now) {
 				appendToLog(t.Owner)
@@ -147,6 +150,37 @@ func TestLinkBecomesSlow(t *testing.T) {
 	}, &c)
 	if c.worked < (runTime-warmUp)*2/3 {
 		t.Errorf("the applier worked %v of %v", c.worked, runTime-warmUp)
+	}
+}
+
+// The same holds when the link slows down in steps, and for a client that spreads its writes over all members.
+func TestLinkSlowsInSteps(t *testing.T) {
+	for _, scene := range []struct {
+		flood string
+		last  time.Duration
+	}{{"lock waiters", 250 * ms}, {"lock waiters", 400 * ms}, {"large puts", 400 * ms}} {
+		for _, members := range []int{1, 3} {
+			var all []*client
+			flood := floods[scene.flood]
+			for flood.member = range members {
+				all = append(all, new(flood))
+			}
+			late := 0 // writes that enter the log in the last two seconds
+			simulateOver(func(now time.Duration, _ int) time.Duration {
+				switch {
+				case now < 500*ms:
+					return now + ms
+				case now < 3*time.Second:
+					return now + 80*ms
+				case now >= runTime-2*time.Second:
+					late++
+				}
+				return now + scene.last
+			}, all...)
+			if worked := time.Duration(late) * flood.cost; worked < 1500*ms {
+				t.Errorf("%v at %d members: the applier got %v of work in 2 s", scene, members, worked)
+			}
+		}
 	}
 }
 

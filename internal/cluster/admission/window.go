@@ -34,6 +34,7 @@ type baseLatency struct {
 	began     time.Duration // the current period
 	least     time.Duration // in that period
 	congested bool          // a write has waited for its turn in that period
+	load      periodLoad    // in that period
 	raisedTo  time.Duration // what the estimate was raised to during this congestion, or 0
 }
 
@@ -46,16 +47,16 @@ func (b *baseLatency) observe(latency, now time.Duration) time.Duration {
 		*b = baseLatency{estimate: latency, began: now, least: latency}
 	}
 	if now-b.began >= basePeriod {
-		b.endPeriod()
-		b.began, b.least, b.congested = now, latency, false
+		b.endPeriod(now - b.began)
+		b.began, b.least, b.congested, b.load = now, latency, false, periodLoad{}
 	}
 	b.least, b.estimate = min(b.least, latency), min(b.estimate, latency)
 	return b.estimate
 }
 
 // endPeriod decides whether the least latency of the period replaces a lower estimate.
-func (b *baseLatency) endPeriod() {
-	if !b.congested {
+func (b *baseLatency) endPeriod(length time.Duration) {
+	if !b.congested || b.load.light(length, b.least) {
 		b.estimate, b.raisedTo = b.least, 0
 		return
 	}
@@ -63,9 +64,9 @@ func (b *baseLatency) endPeriod() {
 	// backlog would raise each other without end. But windows cannot explain twice the latency that they aim at. Then a
 	// link or a disk has become slower, and the window has shrunk although it should grow.
 	slower := b.least > 2*(b.estimate+max(backlog, b.estimate))
-	// The cause may also be the window of another member. So that members cannot outbid each other, the estimate rises
-	// only once, unless it has fallen again.
-	mayRise := b.raisedTo == 0 || b.estimate < b.raisedTo/2
+	// The cause may also be the window of another member. So that members cannot outbid each other, the estimate of
+	// a member that is crowded out rises only once, unless it has fallen again.
+	mayRise := b.raisedTo == 0 || b.estimate < b.raisedTo/2 || !b.load.crowdedOut()
 	if slower && mayRise {
 		b.estimate, b.raisedTo = b.least, b.least
 	}

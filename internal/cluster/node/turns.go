@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"holdfast/internal/cluster/admission"
 	"holdfast/internal/state/machine"
 )
 
@@ -65,11 +66,12 @@ func (p *proposal) clientGone() bool {
 }
 
 // tickTurns drops the writes whose clients have gone while they waited for a turn, and reports a delayed client.
-func (q *proposalQueue) tickTurns(now time.Duration) {
+func (q *proposalQueue) tickTurns(now time.Duration, load admission.Load) {
 	if q.waitingForTurn() > 0 {
 		q.failIf(context.Canceled, func(p *proposal) bool { return p.turn.Waits() && p.clientGone() })
 	}
 	q.mu.Lock()
+	q.mu.turns.Observe(load)
 	q.mu.turns.Tick(now)
 	t := q.mu.turns.Heaviest()
 	// While no write is applied, the delay is not the fault of a client.
