@@ -231,8 +231,12 @@ func (b *Backup) sendChanges(ctx context.Context, emit func(chunk []byte) error)
 	if err := w.Add(store.AppliedKey(), store.EncodeApplied(applied)); err != nil {
 		return err
 	}
-	for _, family := range []*pebble.IterOptions{store.FamilyOptions(store.FamilyAuth), lease.RecordOptions()} {
-		if err := sendFamily(ctx, w, view, family); err != nil {
+	for _, family := range store.FamiliesOf(store.ClassRecords) {
+		bounds := store.FamilyOptions(family)
+		if family == store.FamilyLease {
+			bounds = lease.RecordOptions() // without the attachments
+		}
+		if err := sendFamily(ctx, w, view, bounds); err != nil {
 			return err
 		}
 	}

@@ -25,7 +25,7 @@ func Inherit(db *store.DB, members []member.Member) error {
 	}
 	b := db.NewBatch()
 	defer b.Close()
-	for _, family := range []byte{store.FamilyMember, store.FamilyAlarm, store.FamilyChangelog} {
+	for _, family := range store.FamiliesOf(store.ClassCluster) {
 		lower, upper := store.FamilyBounds(family)
 		err = errors.Join(err, b.DeleteRange(lower, upper, nil))
 	}

@@ -12,6 +12,7 @@ import (
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/mvcc"
+	"holdfast/internal/storage/store"
 )
 
 // history is a sequence of entries and the results of a machine that applied them.
@@ -60,8 +61,22 @@ func runHistory(t *testing.T, entries [][]byte, seed uint64, local Local) (h his
 		}
 	}
 	h.entries, h.final = entries, r.dump()
+	checkFamilies(t, r.DB())
 	r.close(false)
 	return h
+}
+
+// checkFamilies fails if commands have written a record of a family that backups do not know.
+func checkFamilies(t *testing.T, db *store.DB) {
+	err := db.Visit(nil, nil, func(key, _ []byte) error {
+		if store.ClassOf(key[0]) == 0 {
+			return fmt.Errorf("the family of the record %q is not in store.Families", key)
+		}
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
 }
 
 func randomEntries(seed uint64) (entries [][]byte) {

@@ -8,22 +8,6 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// families are what Inspect lists. A family is all records whose keys have the same first byte.
-var families = []struct {
-	first byte
-	name  string
-}{
-	{FamilyMeta, "meta"},
-	{FamilyVersion, "versions"},
-	{FamilyHistory, "history"},
-	{FamilyOrder, "order"},
-	{FamilyLease, "leases"},
-	{FamilyAuth, "auth"},
-	{FamilyMember, "members"},
-	{FamilyAlarm, "alarms"},
-	{FamilyChangelog, "notes"},
-}
-
 // Describer describes a record of its family in one line, without a line break.
 type Describer func(key, value []byte) string
 
@@ -58,10 +42,10 @@ func Inspect(fs vfs.FS, dir string, w io.Writer, d Dump) (err error) {
 	out.line("machine version  %d", a.MachineVersion)
 	out.line("live             %d keys, %d bytes, %d versions", a.LiveKeys, a.LiveBytes, a.Versions)
 	out.line("on disk          %d bytes", db.Usage())
-	for _, family := range families {
+	for _, family := range Families {
 		records, size := 0, 0
-		lower, upper := FamilyBounds(family.first)
-		describe := d.Describe[family.first]
+		lower, upper := FamilyBounds(family.First)
+		describe := d.Describe[family.First]
 		if describe == nil {
 			describe = DescribeRaw
 		}
@@ -76,7 +60,7 @@ func Inspect(fs vfs.FS, dir string, w io.Writer, d Dump) (err error) {
 		if err != nil {
 			return err
 		}
-		out.line("%-16s %d records, %d bytes", family.name, records, size)
+		out.line("%-16s %d records, %d bytes", family.Name, records, size)
 	}
 	return out.err
 }

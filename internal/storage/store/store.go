@@ -22,7 +22,7 @@
 //	v <user key> 00 | <^revision, 8 BE> 09       a version of a key; the newest comes first
 //	h <revision, 8 BE> <sub, 4 BE> 00            what changed, in order
 //
-// l.. a.. n.. x.. 00 leases, auth, members, alarms; key.go lists all families
+// l.. a.. n.. x.. 00 leases, auth, members, alarms; family.go lists all families
 //
 // The identity record, all numbers big endian:
 //

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math"
 	"time"
 
@@ -160,15 +161,20 @@ func (s *search) changedRecords(ctx context.Context, later *Plan) (users, leases
 	if err != nil {
 		return false, false, err
 	}
-	return before[store.FamilyAuth] != after[store.FamilyAuth], before[store.FamilyLease] != after[store.FamilyLease], nil
+	leases = before[store.FamilyLease] != after[store.FamilyLease]
+	// Only leases have a rule of their own. Any other family counts with the users.
+	delete(before, store.FamilyLease)
+	delete(after, store.FamilyLease)
+	return !maps.Equal(before, after), leases, nil
 }
 
-// hashRecords hashes what the plan's files hold at a log index: sums[store.FamilyAuth] covers users and roles, and
-// sums[store.FamilyLease] the leases.
+// hashRecords hashes what the plan's files hold at a log index, for each family of store.ClassRecords.
 func (p *Plan) hashRecords(ctx context.Context, index ident.Index) (sums map[byte]uint64, err error) {
+	families := store.FamiliesOf(store.ClassRecords)
+	keys := KeyRange{First: []byte{families[0]}, End: []byte{families[len(families)-1] + 1}}
 	readers := make([]*Reader, len(p.Files))
 	for i := range p.Files {
-		if readers[i], err = p.Timeline.OpenKeyRange(ctx, &p.Files[i], KeyRange{First: []byte{store.FamilyAuth}, End: []byte{store.FamilyLease + 1}}); err != nil {
+		if readers[i], err = p.Timeline.OpenKeyRange(ctx, &p.Files[i], keys); err != nil {
 			return nil, err
 		}
 	}

@@ -78,8 +78,10 @@ func describe(r *archive.Row) string {
 		text = fmt.Sprintf("key %q of revision %d", mvcc.UserKey(r.Key), r.At)
 	case store.FamilyLease:
 		text = strings.TrimSuffix(lease.Describe(r.Key, r.Record), ", deadline 0 ns")
-	default:
+	case store.FamilyAuth:
 		text = auth.Describe(r.Key, r.Record)
+	default:
+		text = fmt.Sprintf("the record %q", r.Key)
 	}
 	return strings.ToValidUTF8(text[:min(len(text), maxDescription)], "")
 }

@@ -26,14 +26,14 @@ type recordState struct {
 	round uint64 // of the last snapshot that had the record
 }
 
-// diff returns a row, at the log index at, for each lease, user or role that was changed or deleted since the last call. The
-// first call returns all of them, and for each of the two kinds a marker row, whose key is the kind's prefix byte. It voids what
-// older files hold of that kind.
+// diff returns a row, at the log index at, for each record that was changed or deleted since the last call. The first
+// call returns all records, and for each family a marker row, whose key is the family's byte. It voids what older files
+// hold of that family.
 func (r *recordTracker) diff(v pebble.Reader, at ident.Index) ([]archive.Row, error) {
 	var rows []archive.Row
 	if r.last == nil {
 		r.last = map[string]recordState{}
-		for _, family := range []byte{store.FamilyAuth, store.FamilyLease} {
+		for _, family := range store.FamiliesOf(store.ClassRecords) {
 			rows = append(rows, archive.Row{Key: []byte{family}, At: uint64(at), Deleted: true})
 		}
 	}
@@ -60,9 +60,26 @@ func (r *recordTracker) diff(v pebble.Reader, at ident.Index) ([]archive.Row, er
 	return rows, nil
 }
 
-// eachRecord visits the leases, users and roles in a snapshot. Leases have no deadline there, because a
-// restore gives them a new one. Tokens are left out.
-func eachRecord(v pebble.Reader, visit func(key, value []byte) error) error {
+// eachRecord visits the records of store.ClassRecords in a snapshot, in the order of their keys.
+func eachRecord(v pebble.Reader, visit func(key, value []byte) error) (err error) {
+	for _, family := range store.FamiliesOf(store.ClassRecords) {
+		switch family {
+		case store.FamilyAuth:
+			err = eachAuthRecord(v, visit)
+		case store.FamilyLease:
+			err = eachLease(v, visit)
+		default:
+			err = store.Walk(v, store.FamilyOptions(family), "read records for the archive", visit)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// eachAuthRecord visits the users and roles. Tokens are left out, because they are valid in one cluster only.
+func eachAuthRecord(v pebble.Reader, visit func(key, value []byte) error) error {
 	first, end := store.FamilyBounds(store.FamilyAuth)
 	tokens, afterTokens := auth.TokenBounds()
 	for _, bounds := range []*pebble.IterOptions{{LowerBound: first, UpperBound: tokens}, {LowerBound: afterTokens, UpperBound: end}} {
@@ -70,6 +87,11 @@ func eachRecord(v pebble.Reader, visit func(key, value []byte) error) error {
 			return err
 		}
 	}
+	return nil
+}
+
+// eachLease visits the leases without their deadlines, because a restore gives them new ones.
+func eachLease(v pebble.Reader, visit func(key, value []byte) error) error {
 	return lease.EachRecord(v, func(l lease.Lease) (err error) {
 		l.Deadline = 0
 		lease.Write(func(key, value []byte) { err = errors.Join(err, visit(key, value)) }, l)

@@ -70,10 +70,10 @@ func (t *tableBuilder) fill(plan archive.Plan) error {
 	addApplied := sync.OnceValue(func() error { return t.add(store.AppliedKey(), store.EncodeApplied(applied)) })
 	var key []byte
 	err := plan.VisitState(t.ctx, func(r *archive.Row) error {
-		switch family := r.Key[0]; family {
-		case store.FamilyAuth, store.FamilyLease:
+		switch family := r.Key[0]; {
+		case store.ClassOf(family) == store.ClassRecords:
 			return t.add(r.Key, r.Record)
-		case store.FamilyVersion:
+		case family == store.FamilyVersion:
 			key = mvcc.AppendVersion(key[:0], r.Key, ident.Revision(r.At))
 			if err := addApplied(); err != nil {
 				return err

@@ -103,10 +103,12 @@ func (b *storeBuilder) readFull(f *backup.File) error {
 // applyIncremental applies an incremental backup. The file has all users, roles and leases, so the
 // existing ones are deleted first.
 func (b *storeBuilder) applyIncremental(f *backup.File) error {
-	lower, upper := store.FamilyBounds(store.FamilyAuth)
-	leases := lease.RecordOptions()
-	if err := errors.Join(b.batch.DeleteRange(lower, upper, nil), b.batch.DeleteRange(leases.LowerBound, leases.UpperBound, nil)); err != nil {
-		return err
+	// This also deletes the attachments of keys to leases, which the file lacks. rebuildLeases writes them again.
+	for _, family := range store.FamiliesOf(store.ClassRecords) {
+		lower, upper := store.FamilyBounds(family)
+		if err := b.batch.DeleteRange(lower, upper, nil); err != nil {
+			return err
+		}
 	}
 	before := b.done
 	err := f.EachRecord(b.o.FS, b.o.From, func(key, value []byte) error {
