@@ -61,7 +61,8 @@ func (c *connection) finishReading() {
 	c.in.unread = 0
 	if b := c.mu.pending; b != nil {
 		c.in.unread = len(b.bytes)
-		if b.pingAckFirst && len(b.bytes) == pingBytes && len(b.insets) == 0 && len(c.mu.sendQueue) == 0 && !c.mu.flushQueue.any() && !c.mu.ended {
+		onlyPingAck := b.pingAckFirst && len(b.bytes) == pingBytes && len(b.insets) == 0
+		if onlyPingAck && !c.needsWriter() {
 			c.postpone()
 			return
 		}
@@ -72,8 +73,9 @@ func (c *connection) finishReading() {
 // writeHere writes the pending data on this goroutine if that does not block, and wakes the writer
 // for the rest. The caller holds mu, which writeHere releases while it writes.
 func (c *connection) writeHere() {
-	b := c.mu.pending
-	if b != nil && c.nonblocking.raw != nil && len(b.insets) == 0 && len(c.mu.sendQueue) == 0 && c.mu.unwritten == nil && !c.mu.ended && c.mu.idle && !c.mu.writing {
+	if b := c.mu.pending; b != nil && c.mayWriteHere(b) {
+		// Without the lock, other goroutines can queue answers during the system call. They begin a new batch, so b
+		// belongs to this goroutine. While writing is set, neither they nor the writer use the socket.
 		c.mu.pending, c.mu.writing = nil, true
 		c.mu.Unlock()
 		rest, err := c.nonblocking.write(b.bytes)
@@ -82,11 +84,31 @@ func (c *connection) writeHere() {
 		if err != nil {
 			_ = c.conn.Close() // so that the reader ends too
 		} else if len(rest) > 0 {
-			c.mu.unwritten = slices.Clone(rest)
+			c.mu.unwritten = slices.Clone(rest) // a copy, because b is reused
 		}
 		b.free()
 	}
-	if c.mu.pending != nil || c.mu.unwritten != nil || len(c.mu.sendQueue) > 0 || c.mu.flushQueue.any() || c.mu.ended {
+	// A writer that was woken during the write has gone back to sleep, so this looks at all of its work.
+	if c.mu.pending != nil || c.mu.unwritten != nil || c.needsWriter() {
 		c.wake.Signal()
 	}
+}
+
+// mayWriteHere reports whether a goroutine other than the writer may write the pending batch b. The caller holds mu.
+// It runs for most answers, so it must stay small enough to be inlined.
+func (c *connection) mayWriteHere(b *batch) bool {
+	if c.nonblocking.raw == nil || len(b.insets) > 0 {
+		return false // the write that cannot block needs a plain socket, and takes one slice
+	}
+	if !c.mu.idle || c.mu.writing || c.mu.unwritten != nil {
+		return false // earlier bytes are not in the socket yet, and b must not overtake them
+	}
+	// If the writer has to run anyway, it sends b with the rest.
+	return len(c.mu.sendQueue) == 0 && !c.mu.ended
+}
+
+// needsWriter reports whether there is work that only the writer does: queued calls, or the end of the connection.
+// The caller holds mu.
+func (c *connection) needsWriter() bool {
+	return len(c.mu.sendQueue) > 0 || c.mu.flushQueue.any() || c.mu.ended
 }

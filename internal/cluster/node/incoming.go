@@ -57,7 +57,9 @@ type incomingSnapshot struct {
 func (p *Peers) Snapshot(from ident.MemberID, m *raftpb.Message, id uint64) (_ transport.Sink, err error) {
 	n := p.node
 	meta := m.GetSnapshot().GetMetadata()
-	if m.GetType() != raftpb.MsgSnap || meta == nil || ident.MemberID(m.GetFrom()) != from || ident.MemberID(m.GetTo()) != n.Identity.Member {
+	isOffer := m.GetType() == raftpb.MsgSnap && meta != nil
+	wellAddressed := ident.MemberID(m.GetFrom()) == from && ident.MemberID(m.GetTo()) == n.Identity.Member
+	if !isOffer || !wellAddressed {
 		return nil, errors.New("the message does not offer a snapshot to this member")
 	}
 	if n.Stores == nil {
@@ -71,6 +73,7 @@ func (p *Peers) Snapshot(from ident.MemberID, m *raftpb.Message, id uint64) (_ t
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if r := s.mu.refetch; r != nil && r.id == id && r.from == from {
+		// The goroutine that has asked for this snapshot waits, so it must learn of a refusal too.
 		in.refetch = r
 		defer func() {
 			if err != nil {
@@ -85,41 +88,71 @@ func (p *Peers) Snapshot(from ident.MemberID, m *raftpb.Message, id uint64) (_ t
 	case s.mu.closed:
 		return nil, ErrStopped
 	case in.refetch == nil && in.at.Index <= status.Index:
+		// Only a refetch, which replaces a wrong state, is of use without newer entries.
 		// raft answers the sender with this member's progress.
 		n.runOnLoop(func(l *loopState) error { return l.receiveRaft(m) })
 		return nil, errSnapshotLate
 	case ident.Term(m.GetTerm()) < status.Term:
 		return nil, errSnapshotLate
 	}
-	if before := s.mu.arriving; before != nil {
-		if in.refetch == nil && m.GetTerm() <= before.message.GetTerm() {
-			return nil, errSnapshotBusy
-		}
-		before.cancelled.Store(true)
-		s.mu.arriving = nil
-		// The new snapshot can use the pieces that have arrived for the old one.
-		s.mu.Unlock()
-		before.end(errSnapshotReplaced)
-		s.mu.Lock()
-		if s.mu.closed || s.mu.arriving != nil {
-			return nil, errSnapshotBusy
-		}
+	if err := s.makeWayFor(in); err != nil {
+		return nil, err
 	}
-	s.mu.arriving = in
-	in.mu.Lock() // does not wait: no other goroutine has in yet
-	s.mu.Unlock()
-	err = in.prepare()
-	in.mu.Unlock()
-	s.mu.Lock()
-	switch {
-	case s.mu.arriving != in:
-		return nil, errSnapshotReplaced
-	case err != nil:
-		s.mu.arriving = nil
+	if err := s.beginReceiving(in); err != nil {
 		return nil, err
 	}
 	n.Logger.Info("receiving a snapshot", zap.Stringer("from", from), zap.Uint64("index", uint64(in.at.Index)), zap.Uint64("term", uint64(in.at.Term)))
 	return in, nil
+}
+
+// makeWayFor ends the snapshot that is arriving, if in may replace it. After nil, no snapshot is arriving. The caller
+// holds mu, which makeWayFor releases meanwhile.
+func (s *Snapshots) makeWayFor(in *incomingSnapshot) error {
+	before := s.mu.arriving
+	if before == nil {
+		return nil
+	}
+	if in.refetch == nil && in.message.GetTerm() <= before.message.GetTerm() {
+		return errSnapshotBusy
+	}
+	// From here on the old snapshot cannot reach raft, because Finish drops one that is not the arriving one.
+	before.cancelled.Store(true)
+	s.mu.arriving = nil
+
+	// It must end before the new one is prepared, which takes over its directory with the pieces that have arrived.
+	// end waits for a write to the disk. The node's loop needs mu too, and must not wait for that.
+	s.mu.Unlock()
+	before.end(errSnapshotReplaced)
+	s.mu.Lock()
+
+	// Meanwhile the node may have stopped, or a third snapshot may have begun. in owns nothing yet, so it can give up.
+	if s.mu.closed || s.mu.arriving != nil {
+		return errSnapshotBusy
+	}
+	return nil
+}
+
+// beginReceiving makes in the arriving snapshot, and prepares its directory. The caller holds mu, which beginReceiving
+// releases meanwhile.
+func (s *Snapshots) beginReceiving(in *incomingSnapshot) error {
+	// in takes the place first, so that other offers and close find it while mu is released. They must not end it
+	// before it has a builder, so its own lock is taken before they can see it. For the same reason that cannot block.
+	s.mu.arriving = in
+	in.mu.Lock()
+
+	s.mu.Unlock() // prepare reads the disk
+	err := in.prepare()
+	in.mu.Unlock()
+	s.mu.Lock()
+
+	if s.mu.arriving != in {
+		// The goroutine that has taken in from its place also calls end, which releases the directory.
+		return errSnapshotReplaced
+	}
+	if err != nil {
+		s.mu.arriving = nil
+	}
+	return err
 }
 
 // prepare finds a directory for the new store and reads what earlier transfers left there. That may
