@@ -40,7 +40,8 @@ func (cs *certificates) loadForClients() error {
 		cs.logger.Warn("every user of this machine may read the secret file, and so act as a member or as root; "+
 			"restrict it with chmod", zap.String("secret-file", c.SecretFile))
 	}
-	if !servesTLS(c) || c.CertFile == "" && (c.SecretFile == "" || c.AutoTLS) {
+	selfSigned := c.CertFile == "" && (c.SecretFile == "" || c.AutoTLS)
+	if !servesTLS(c) || selfSigned {
 		return nil
 	}
 	return cs.useForClients(c.CertFile, c.KeyFile)

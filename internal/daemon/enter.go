@@ -176,7 +176,8 @@ func (m *Member) admit(ctx context.Context, caller *x509.Certificate, body []byt
 func (m *Member) awaitVote(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, promotionTimeout)
 	defer cancel()
-	for m.place.list != nil && m.bootstrapped && m.node.Status().Learner && ctx.Err() == nil {
+	justJoined := m.place.list != nil && m.bootstrapped
+	for justJoined && m.node.Status().Learner && ctx.Err() == nil {
 		time.Sleep(20 * time.Millisecond)
 	}
 }

@@ -35,8 +35,9 @@ func (cs *certificates) reportMetrics(r metric.Report) {
 	}
 	r.Gauge("holdfast_peer_certificate_lacks_key_usage", "Whether other members will refuse new connections of this one for its certificate's key usage: 1 or 0.",
 		metric.Bool(cs.peer != nil && cs.peer.LacksKeyUsage()))
+	unusable := func(b *tlsconf.Builder) bool { return b != nil && b.Unusable() }
 	r.Gauge("holdfast_tls_files_unusable", "Whether a TLS file is missing or invalid, so that the member would not start again: 1 or 0.",
-		metric.Bool(cs.peer != nil && cs.peer.Unusable() || cs.client != nil && cs.client.Unusable()))
+		metric.Bool(unusable(cs.peer) || unusable(cs.client)))
 	if cs.client != nil {
 		expiry("client", cs.client, cs.config.CertFile)
 		clients := cs.client.Clients()
@@ -54,8 +55,8 @@ func (cs *certificates) reportMetrics(r metric.Report) {
 	}
 	s := cs.peer.Secrets()
 	r.Gauge("holdfast_secret_info", "Which secret file is in use, and whether clients need a certificate; always 1.",
-		1, "step", s.Step, "signs", s.Signs, "trusts", s.Trusts, "revocations", s.Revocations, "certificates_required",
-		strconv.FormatBool(cs.config.ClientCertificates()))
+		1, "step", s.Step, "signs", s.Signs, "trusts", s.Trusts, "revocations", s.Revocations,
+		"certificates_required", strconv.FormatBool(cs.config.ClientCertificates()))
 	r.Gauge("holdfast_secret_readable_by_all", "Whether every user of the machine may read the secret file: 1 or 0.",
 		metric.Bool(cs.secretExposed()))
 }

@@ -31,6 +31,7 @@ func (b *batch) OnResult(reply machine.Reply, err error, _ bool) {
 	if b.decided.Swap(true) {
 		return
 	}
+	// Only the first caller gets here, and nobody reads these fields before the batch is queued under the lock.
 	b.reply, b.err = reply, err
 	r := b.r
 	r.mu.Lock()

@@ -192,7 +192,9 @@ func otherFindings(s *doctor.Summary) (lines []string) {
 		inTable := len(s.Facts) > 0 && (f.ID == "member-silent" || f.ID == "no-leader")
 		switch {
 		case inTable || strings.Contains(s.Verdict.Sentence, f.Sentence):
-		case slices.Contains(listed, f.ID) || len(listed) == maxOtherFindings || broken && canWait(f):
+		case slices.Contains(listed, f.ID) || len(listed) == maxOtherFindings:
+			hidden++
+		case broken && canWait(f):
 			hidden++
 		default:
 			listed, lines = append(listed, f.ID), append(lines, f.Sentence)

@@ -140,6 +140,8 @@ func (q *proposalQueue) add(p *proposal) (first bool, err error) {
 		first = q.mu.count == 1 || isPriority(&p.command)
 	}
 	q.mu.Unlock()
+	// The evicted proposals have left the queue, so only this goroutine answers them. They are reported first, because
+	// an answered proposal is reused.
 	for _, e := range evicted {
 		q.limited(refusedForMemory, e.command.User, e.command.Demand)
 	}

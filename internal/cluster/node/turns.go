@@ -79,6 +79,7 @@ func (q *proposalQueue) tickTurns(now time.Duration, load admission.Load) {
 		q.mu.Unlock()
 		return
 	}
+	// The report writes to the log, so it runs without the lock. The proposal may be reused by then, so this is a copy.
 	c := t.Owner.command
 	q.mu.Unlock()
 	q.limited(delayed, c.User, c.Demand)

@@ -64,7 +64,8 @@ func (d *Dir) finishSetAside() error {
 	for _, name := range names {
 		// The placeholder that keeps etcd out stays if it is the file member. As member/snap/db it moves too, because
 		// alone it would be taken for the rest of a partial copy.
-		ownFolder := name == spoolName || name == recordName || name == snapName && d.Nested()
+		placeholder := name == snapName && d.Nested()
+		ownFolder := name == spoolName || name == recordName || placeholder
 		own := ownFolder || isMemberData(name) || slices.Contains(sealedNames, name)
 		if !own || name == removingName || name == memberName {
 			continue

@@ -101,7 +101,7 @@ func (fs *FS) Link(from, to string) error {
 // Rename implements vfs.FS.
 func (fs *FS) Rename(from, to string) error {
 	return fs.changeBoth("rename", from, to, func(fromDir int, fromName string, toDir int, toName string) error {
-		fs.Unpin(from)
+		fs.Unpin(from) // first, so that checkPin does not take the move for another program's
 		return unix.Renameat(fromDir, fromName, toDir, toName)
 	})
 }
@@ -125,7 +125,7 @@ func (fs *FS) changeBoth(op, from, to string, do func(int, string, int, string) 
 // Remove implements vfs.FS.
 func (fs *FS) Remove(path string) error {
 	return fs.change("remove", path, func(dir int, name string) error {
-		fs.Unpin(path)
+		fs.Unpin(path) // first, as in Rename
 		return removeAt(dir, name)
 	})
 }

@@ -79,7 +79,10 @@ func (db *DB) deleteRangeKeys(keys pebble.KeyRange) (err error) {
 
 // inlines reports whether a new table that begins with key must hold its large values itself. r may be nil.
 func (r *rewriting) inlines(key []byte) bool {
-	return r != nil && r.inline && Compare(r.Start, key) <= 0 && Compare(key, r.End) < 0
+	if r == nil || !r.inline {
+		return false
+	}
+	return Compare(r.Start, key) <= 0 && Compare(key, r.End) < 0
 }
 
 // endsWith reports whether merge takes a part of the range into the last level. Earlier merges need not copy values,

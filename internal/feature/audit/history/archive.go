@@ -359,7 +359,9 @@ func (p *Reader) archivedRevisionAt(ctx context.Context, by time.Time) (ident.Re
 	err = past.search(ctx, func(o archive.Origin) bool { return by.Before(o.Began) }, func() (err error) {
 		plan, err = past.timeline.Find(ctx, archive.RecoveryTarget{Time: by, KeysOnly: true})
 		own, reached := past.timeline == timeline, plan.Target.Revision
-		if unchanged := own && p.View != nil && p.View.Revision() == reached; plan.Warning != nil && !unchanged {
+		// If the store is still at that revision, the archive cannot lack a later change.
+		unchanged := own && p.View != nil && p.View.Revision() == reached
+		if plan.Warning != nil && !unchanged {
 			err = fmt.Errorf("%w: %w", archive.ErrOutOfRange, plan.Warning)
 		}
 		if beyond, ok := errors.AsType[*archive.BeyondError](err); ok && !own {
