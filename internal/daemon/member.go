@@ -104,10 +104,10 @@ type Member struct {
 	sockets     *sockets
 	peerPorts   *peerPorts
 	clientPorts *clientPorts
-	record      *record.Record
 
 	// start opens these parts, in this order. After a failed start, the later ones are nil.
 	keys      *crypt.Keyring // nil without --encryption-key
+	record    *record.Record
 	follower  *follow.Follower
 	tracing   *tracing             // nil if tracing is disabled
 	transport *transport.Transport // to the other members
@@ -181,7 +181,6 @@ func newMember(c Config, o Options) *Member {
 	m.config.Derive()
 	m.config.FitMemory(memlimit.Limit())
 
-	m.record = record.New(m.config.Name)
 	m.startup = &startup{logger: m.logger}
 	m.place = &place{config: &m.config, resolver: m.env.Resolver}
 	m.certs = &certificates{
@@ -242,6 +241,7 @@ func (m *Member) prepare(ctx context.Context) (err error) {
 	if err := m.findPlace(ctx); err != nil {
 		return err
 	}
+	m.record = record.New(m.config.Name) // only now, because the list may have given the member its name
 	if err := m.findLegacyDirectory(); err != nil {
 		return err
 	}
@@ -527,7 +527,11 @@ func (m *Member) Close() error {
 // shutdown closes all parts and reports whether it has finished in time. It also works after a failed start.
 func (m *Member) shutdown(failure error) (closed bool) {
 	// The record is closed after the node, so that it has the handover. If a part hangs, it must still get the stop.
-	closeRecord := sync.OnceFunc(func() { m.record.Close(failure) })
+	closeRecord := sync.OnceFunc(func() {
+		if m.record != nil {
+			m.record.Close(failure)
+		}
+	})
 	defer closeRecord()
 	ended := make(chan struct{})
 	go func() {
