@@ -47,7 +47,9 @@ type Rule struct {
 
 // Rules returns all rules.
 func Rules() []Rule {
-	return []Rule{layerOrder, bannedImports, noGoroutines, fileNames, noMachinePaths, noDeadLinks, noSleepInTests}
+	return []Rule{
+		layerOrder, bannedImports, noGoroutines, fileNames, noMachinePaths, noDeadLinks, noSleepInTests, lineLength,
+	}
 }
 
 // Tree is a set of files.
