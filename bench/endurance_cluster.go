@@ -134,7 +134,8 @@ func (d *deployment) addUsers(ctx context.Context) error {
 
 // connect returns a client of some members that logs in as user. If user is empty, the certificate names the user.
 func (d *deployment) connect(ctx context.Context, user string, members ...*server) (*clientv3.Client, error) {
-	config := clientv3.Config{Context: ctx, Logger: zap.NewNop(), TLS: d.identity.client, Username: user, Password: user,
+	config := clientv3.Config{Context: ctx, Logger: zap.NewNop(), TLS: d.identity.client, Username: user,
+		Password:    user,
 		DialTimeout: time.Minute, DialKeepAliveTime: 10 * time.Second, DialKeepAliveTimeout: 5 * time.Second,
 		DialOptions: []grpc.DialOption{grpc.WithContextDialer(d.network.dial)}}
 	for _, v := range members {

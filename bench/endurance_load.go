@@ -142,7 +142,9 @@ func (l *enduranceLoad) runWriter(ctx context.Context, p writePattern, keys *led
 			err = write(deleted, nil)
 		}
 		if err == nil && p.cached && n%200 == 0 {
-			err = persist(l.client.Ctx(), func(ctx context.Context) error { return l.count(keys.verify(ctx, l.client)) })
+			err = persist(l.client.Ctx(), func(ctx context.Context) error {
+				return l.count(keys.verify(ctx, l.client))
+			})
 		}
 		return err
 	})

@@ -107,7 +107,12 @@ type settings struct {
 func parse(args []string) (settings, error) {
 	var s settings
 	flags := flag.NewFlagSet("bench", flag.ContinueOnError)
-	flags.StringVar(&s.rows, "rows", marksGroup, "rows to run, separated by commas: \"marks\" are those of the marks, \"all\" has some more, \"cost\" look for work that is cheaper on etcd, \"space\" measure disk use under steady load, \"members\" are those of three members, \"fault\" those in which one of them half lives, which need root and nft, \"kube\" those of a Kubernetes control plane, which take hours without -short; "+strings.Join(rowNames(), ", "))
+	flags.StringVar(&s.rows, "rows", marksGroup,
+		"rows to run, separated by commas: \"marks\" are those of the marks, \"all\" has some more, "+
+			"\"cost\" look for work that is cheaper on etcd, \"space\" measure disk use under steady load, "+
+			"\"members\" are those of three members, \"fault\" those in which one of them half lives, "+
+			"which need root and nft, \"kube\" those of a Kubernetes control plane, which take hours without -short; "+
+			strings.Join(rowNames(), ", "))
 	flags.BoolVar(&s.short, "short", false, "little work, in about three minutes: ratios are worth something, single figures little")
 	flags.BoolVar(&s.json, "json", false, "print JSON instead of a table")
 	flags.IntVar(&s.repeats, "repeats", 0, "how often each row runs, holdfast and etcd in turn; medians are printed (default 3, 1 with -short; \"large\" runs once)")

@@ -127,7 +127,9 @@ func smoke(t *testing.T, s settings, systems []system, names string) []line {
 	marks = slices.DeleteFunc(append(marks, report.marks...), func(m mark) bool {
 		leftOut := floods[len(s.scale.Careless.floods(clusterSize)):]
 		return !slices.ContainsFunc(some, func(r row) bool { return r.name == m.Row }) ||
-			slices.ContainsFunc(leftOut, func(f flood) bool { return strings.HasSuffix(m.Metric, f.scene(clusterSize)) })
+			slices.ContainsFunc(leftOut, func(f flood) bool {
+				return strings.HasSuffix(m.Metric, f.scene(clusterSize))
+			})
 	})
 	if marked != len(marks) {
 		t.Errorf("%d of %d marks were held against a metric", marked, len(marks))

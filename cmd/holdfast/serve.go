@@ -101,7 +101,8 @@ func runMember(ctx context.Context, c config.Config, socketMode fs.FileMode, log
 		if errors.Is(err, daemon.ErrRemoved) {
 			logRemovalAsEtcd(&c, logger)
 			fail(logger, console, removedMessage)
-			_, _ = systemd.SdNotify(false, systemd.SdNotifyReady) // systemd restarts a service that ends before it is ready
+			// systemd restarts a service that ends before it is ready.
+			_, _ = systemd.SdNotify(false, systemd.SdNotifyReady)
 			return exitOK
 		}
 		fail(logger, console, "could not start: "+err.Error())

@@ -52,7 +52,8 @@ func TestNoSpace(t *testing.T) {
 	refused := noSpace.outcome()
 	// Small writes differ on purpose, as docs/compat.md says. They come last, because the states differ afterwards.
 	for _, o := range []Operation{grant(1, longTTLSeconds), put("a", "small"), then(putOp("a", "1"))} {
-		if etcd, ours := Do(left.Conn(), o), Do(right.Conn(), o); etcd.Outcome() != refused || ours.Status.Err() != nil {
+		etcd, ours := Do(left.Conn(), o), Do(right.Conn(), o)
+		if etcd.Outcome() != refused || ours.Status.Err() != nil {
 			t.Errorf("%v: etcd answers %v, and Holdfast %v", o.Request, etcd.Status, ours.Status)
 		}
 	}

@@ -22,8 +22,8 @@ const (
 	assureTick = 100 * time.Millisecond
 	// assureRetry is the time after which a question without a useful answer is repeated.
 	assureRetry = 400 * time.Millisecond
-	// The leader is asked assuresPerTTL times within an assured TTL. That is more often than clientv3 sends keep-alives,
-	// so it sends no more of them while it waits.
+	// The leader is asked assuresPerTTL times within an assured TTL. That is more often than clientv3 sends
+	// keep-alives, so it sends no more of them while it waits.
 	assuresPerTTL = 5
 )
 

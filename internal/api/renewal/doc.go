@@ -36,7 +36,7 @@
 //
 // # Invariants
 //
-//	L1  Each keep-alive gets exactly one response, unless its stream ends. Only sessions get interim responses as well.
+//	L1  Each keep-alive gets exactly one response, unless its stream ends. Only sessions also get interim responses.
 //	L2  Waiting keep-alives and unsent responses are bounded: see Stream.Full.
 //	L3  An abandoned lease ends. Steps 4 and 5 stop when the stream closes, and after maxWait of cluster time.
 //

@@ -26,8 +26,8 @@ func (c *holdfastClusterServer) Repair(ctx context.Context, r *holdfastpb.Repair
 	switch {
 	case err != nil && ctx.Err() != nil:
 		return nil, status.FromContextError(ctx.Err()).Err()
-	case errors.Is(err, integrity.ErrNothingToRepair), errors.Is(err, integrity.ErrRepairing), errors.Is(err, integrity.ErrNobodyToAsk),
-		errors.Is(err, integrity.ErrDiverged):
+	case errors.Is(err, integrity.ErrNothingToRepair), errors.Is(err, integrity.ErrRepairing),
+		errors.Is(err, integrity.ErrNobodyToAsk), errors.Is(err, integrity.ErrDiverged):
 		return nil, status.Error(codes.FailedPrecondition, err.Error())
 	case err != nil:
 		return nil, status.Error(codes.Unavailable, err.Error()) // the text with all its reasons, for operators

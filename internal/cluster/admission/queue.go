@@ -110,7 +110,8 @@ func (q *Queue[T]) Next(now time.Duration) *Ticket[T] {
 }
 
 // Applied learns from an admitted write that has been applied. took is the applier's time for it, or 0 if that was not
-// measured. committed is a time at which it was committed. Like Remove, Applied ignores a ticket that is not in the queue.
+// measured. committed is a time at which it was committed. Like Remove, Applied ignores a ticket that is not in the
+// queue.
 func (q *Queue[T]) Applied(t *Ticket[T], took, committed, now time.Duration) {
 	f := t.flow
 	if f == nil {

@@ -21,7 +21,8 @@ const (
 )
 
 var limitationTexts = [limitations]string{
-	delayed:          "a client sends writes faster than the cluster applies them; they wait, and other clients go first",
+	delayed: "a client sends writes faster than the cluster applies them; they wait, " +
+		"and other clients go first",
 	refusedForMemory: "a client's requests are refused, because too many are pending",
 	refusedForSpace:  "a client's writes are refused, because there is no space",
 }
@@ -49,6 +50,7 @@ func (n *Node) reportLimited(what limitation, user string, d *command.Demand) {
 		if user != "" {
 			client = "the user " + user
 		}
-		n.Events.Report(event.Throttled, "%v delayed a flood of writes from %s at %s", n.Identity.Member, client, address)
+		n.Events.Report(event.Throttled, "%v delayed a flood of writes from %s at %s",
+			n.Identity.Member, client, address)
 	}
 }

@@ -159,7 +159,8 @@ func (l *loopState) tick() {
 	if l.canReadIndex() {
 		l.node.metrics.readsSlow.Add(float64(l.node.reads.retry(l.node.now(), readRetry, l.node.Replica.ReadIndex)))
 	}
-	l.node.queue.tickTurns(now, admission.Load{Bytes: l.committedBytes, Busy: time.Duration(l.node.applier.busy.Load())})
+	busy := time.Duration(l.node.applier.busy.Load())
+	l.node.queue.tickTurns(now, admission.Load{Bytes: l.committedBytes, Busy: busy})
 	if l.node.extraTime() <= 0 {
 		l.node.metrics.proposalsFailed.Add(float64(l.node.queue.expire(l.node.now(), l.timeoutError)))
 	}

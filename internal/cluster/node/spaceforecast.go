@@ -34,7 +34,8 @@ func (f *spaceForecast) observe(n *Node, limit string, bytes int64) {
 	if left < f.warnedOf/2 || since > f.warnedOf/2 {
 		f.warnedAt, f.warnedOf = now, left
 		n.Logger.Warn("space is running out; \"holdfast status\" names the prefix that grows",
-			zap.String("limit", limit), zap.Duration("time-left", left.Round(time.Second)), zap.Int64("bytes-left", bytes))
+			zap.String("limit", limit), zap.Duration("time-left", left.Round(time.Second)),
+			zap.Int64("bytes-left", bytes))
 	}
 }
 

@@ -18,8 +18,8 @@ import (
 const (
 	// slackLevels is the slack, in units of store.Options.LevelBytes. That is 256 MiB, or less on a small disk.
 	slackLevels = 4
-	// Pauses begin to shrink when garbage takes calmShare of the allowance, and are gone at urgentShare. The rest is for
-	// the copies that merges make, and for what is written until they end.
+	// Pauses begin to shrink when garbage takes calmShare of the allowance, and are gone at urgentShare. The rest is
+	// for the copies that merges make, and for what is written until they end.
 	calmShare   = 0.2
 	urgentShare = 0.35
 	// retainedMemory is the time in which the allowance follows two thirds of a fall in retained data. A compaction

@@ -49,8 +49,8 @@ func (s *Space) Excused() bool { return s.low.Load() && s.node.monitor.dispensab
 // compaction that frees its disk.
 func (s *Space) pausesLog() bool { return s.Excused() && s.spent() && !s.alarmed() }
 
-// spent reports whether the disk is full and the member has used up its entryBytes. Until then it keeps up and serves its
-// clients, as etcd does while its files have room. A member that starts with a full disk has none.
+// spent reports whether the disk is full and the member has used up its entryBytes. Until then it keeps up and serves
+// its clients, as etcd does while its files have room. A member that starts with a full disk has none.
 func (s *Space) spent() bool { return s.low.Load() && s.entryBytes.Load() <= 0 }
 
 // leftBehind reports whether the disk is full, and the others have gone on writing without this member.

@@ -35,7 +35,8 @@ func (c *checker) openView() error {
 	c.views++
 	c.newer = Row{} // the versions between it and the next one may have been deleted
 	if c.progress, err = readProgress(v.snapshot); err == nil && c.progress.done > v.compacted {
-		c.report("deleting has reached revision %d, but the store is compacted only to %d", c.progress.done, v.compacted)
+		c.report("deleting has reached revision %d, but the store is compacted only to %d",
+			c.progress.done, v.compacted)
 	}
 	return err
 }

@@ -39,8 +39,9 @@ func (db *DB) FreeWaste(ctx context.Context) error {
 // rewrite rewrites a span of eachSpan, whose tables have this blob reference depth. Other writes may change the depth,
 // and Pebble may divide the work differently, so some values may not be copied. Callers measure the result.
 func (db *DB) rewrite(ctx context.Context, span pebble.KeyRange, depth int) error {
-	// A merge writes new blob files if the depth is 0 or above the limit, and the lowest valid limit is 1. At that depth
-	// the values first move into the tables, which makes it 0. They are just as readable there if the second step fails.
+	// A merge writes new blob files if the depth is 0 or above the limit, and the lowest valid limit is 1. At that
+	// depth the values first move into the tables, which makes it 0. They are just as readable there if the second step
+	// fails.
 	if depth == minBlobDepth {
 		if err := db.rewriteTables(ctx, rewriting{span, true}); err != nil {
 			return err

@@ -82,7 +82,8 @@ func (c *cluster) config(flags ...string) daemon.Config {
 // options makes the member replace its files and its certificate several times a day.
 func (c *cluster) options() daemon.Options {
 	return daemon.Options{
-		Sizes: wiring.Sizes{SegmentBytes: 1 << 20, MemTableBytes: 1 << 20, FlushLogBytes: 1 << 20, KeepLogBytes: 1 << 20,
+		Sizes: wiring.Sizes{SegmentBytes: 1 << 20, MemTableBytes: 1 << 20, FlushLogBytes: 1 << 20,
+			KeepLogBytes:    1 << 20,
 			ArchiveInterval: tick},
 		Env: daemon.Environment{CertificateLife: 18 * time.Hour, Clock: coarseClock{node.SystemClock()}},
 		FS:  unsyncedDisk{vfs.Default},

@@ -86,7 +86,8 @@ func (c *cluster) restore(source string, flags ...string) {
 
 // status returns what "holdfast status" shows. The command itself opens real sockets.
 func (c *cluster) status() *doctor.Summary {
-	overview, err := holdfastpb.NewOverviewClient(c.root.ActiveConnection()).Get(c.soon(), &holdfastpb.OverviewRequest{})
+	overview, err := holdfastpb.NewOverviewClient(c.root.ActiveConnection()).
+		Get(c.soon(), &holdfastpb.OverviewRequest{})
 	c.must(err)
 	return doctor.Summarize(overview, nil)
 }

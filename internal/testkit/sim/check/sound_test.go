@@ -69,7 +69,8 @@ var sound = []struct {
 		everything := all()
 		everything.CaughtUpTo = 5
 		w := s.watch(everything)
-		s.tell(w, events(4, putEvent(leased(kv("a", "1", 2, 2, 1), 7)), putEvent(leased(kv("b", "1", 3, 3, 1), 7)), delEvent("a", 4), delEvent("b", 4)))
+		s.tell(w, events(4, putEvent(leased(kv("a", "1", 2, 2, 1), 7)), putEvent(leased(kv("b", "1", 3, 3, 1), 7)),
+			delEvent("a", 4), delEvent("b", 4)))
 		s.tell(w, events(5, putEvent(kv("a", "2", 5, 5, 1))))
 	}},
 	{"a watcher with fragments, progress and the past", func(s *story) {
@@ -80,7 +81,8 @@ var sound = []struct {
 		first := events(2, putEvent(kv("a", "1", 2, 2, 1)))
 		first.Fragment = true
 		before := kv("a", "1", 2, 2, 1)
-		s.tell(id, WatchResponse{Created: true, Revision: 3}).tell(id, first).tell(id, events(2, putEvent(kv("b", "1", 2, 2, 1))))
+		s.tell(id, WatchResponse{Created: true, Revision: 3}).tell(id, first).
+			tell(id, events(2, putEvent(kv("b", "1", 2, 2, 1))))
 		s.tell(id, WatchResponse{Progress: true, Revision: 2}).tell(id, events(3, WatchEvent{KV: kv("a", "2", 2, 3, 2), Prev: &before}))
 	}},
 	{"a delete and a put of a key in one revision", func(s *story) {
