@@ -233,22 +233,28 @@ func (b *backedUp) killed() {
 	b.t.Error("no run could be killed while it wrote")
 }
 
-// TestBackupWithoutItsDisk checks that a backup warns if the earlier ones have vanished from its directory, as they do
+// TestBackupWithoutItsDisk checks that each backup warns if earlier ones have vanished from its directory, as they do
 // from a mount point. A cluster's first backup gives no warning.
 func TestBackupWithoutItsDisk(t *testing.T) {
 	t.Parallel()
 	endpoint, dir := servertest.Start(t).Endpoint(), filepath.Join(t.TempDir(), "mount")
-	for run, vanished := range []bool{false, false, true} {
-		if vanished {
-			if err := errors.Join(os.RemoveAll(dir), os.Mkdir(dir, 0o700)); err != nil {
-				t.Fatal(err)
+	disk, bare := dir+".disk", dir+".bare"
+	runTwice := func(when string, warns bool, prepared ...error) {
+		if err := errors.Join(prepared...); err != nil {
+			t.Fatal(err)
+		}
+		for run := range 2 {
+			r := servertest.Run(t, "", "backup", dir, "--endpoints", endpoint)
+			if r.Code != 0 || strings.Contains(r.Stderr, "their disk is mounted") != warns {
+				t.Errorf("%s, run %d exits with %d and says %q", when, run, r.Code, r.Stderr)
 			}
 		}
-		r := servertest.Run(t, "", "backup", dir, "--endpoints", endpoint)
-		if r.Code != 0 || strings.Contains(r.Stderr, "their disk is mounted") != vanished {
-			t.Errorf("run %d exits with %d and says %q", run, r.Code, r.Stderr)
-		}
 	}
+	runTwice("at first", false)
+	runTwice("without the disk", true, os.Rename(dir, disk), os.Mkdir(dir, 0o700))
+	runTwice("with the disk", false, os.Rename(dir, bare), os.Rename(disk, dir))
+	runTwice("without the disk again", true, os.Rename(dir, disk), os.Rename(bare, dir))
+	runTwice("after the advice", false, os.Remove(filepath.Join(dir, "CHECK-MOUNT")))
 }
 
 // TestBackupRefusals checks that the exit codes distinguish an unwritable directory from an

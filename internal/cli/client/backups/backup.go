@@ -184,11 +184,16 @@ func takeBackup(ctx context.Context, c *connect.Connector, cmd *cobra.Command, p
 	if err := r.receive(ctx, client, since); err != nil {
 		return err
 	}
+	progress.End()
+	if first { // before the backup gets its name, because after a kill the next run would not be the first
+		if err := noteEarlierBackups(ctx, c, cmd, client, path, r.first.Mark); err != nil {
+			return err
+		}
+	}
 	file, err := r.writer.Finish()
 	if err != nil {
 		return err
 	}
-	progress.End()
 	saved, why := fmt.Sprintf("the changes after revision %d, up to revision %d,", file.Since, file.Revision), ""
 	if file.IsFull() {
 		saved = fmt.Sprintf("everything up to revision %d", file.Revision)
@@ -201,9 +206,7 @@ func takeBackup(ctx context.Context, c *connect.Connector, cmd *cobra.Command, p
 		_, err = fmt.Fprintf(cmd.OutOrStdout(), "Saved %s in %s: %s in %v.%s\n",
 			saved, file.Name, shell.Size(file.Size), took, why)
 	}
-	if first {
-		warnOfEarlierBackups(ctx, c, cmd, client, path, file.BackupID) // before confirm makes this one the last
-	}
+	warnOfEarlierBackups(cmd, path)
 	if err := confirm(ctx, c, client, file.BackupID); err != nil {
 		cmdline.Warn(cmd, "the backup is complete, but the cluster could not record it, so \"status\" shows an earlier one: %v.", connect.PlainError(ctx, err))
 	}
