@@ -29,6 +29,7 @@ type directorySwap struct {
 	nested    bool
 	walDir    bool
 	encrypted bool
+	extras    bool // the audit file and --scratch-dir are in the data directory, under another spelling of its path
 	linked    bool // path is a symbolic link
 	deleted   bool // the member's own files are not kept
 }
@@ -39,6 +40,7 @@ func TestSwappedDirectory(t *testing.T) {
 	for name, swap := range map[string]directorySwap{
 		"data":        {path: "data"},
 		"encrypted":   {path: "data", encrypted: true, walDir: true},
+		"extras":      {path: "data", encrypted: true, extras: true},
 		"member":      {path: "data/member", nested: true},
 		"wal-dir":     {path: "wal", walDir: true},
 		"link":        {path: "data", linked: true},
@@ -72,6 +74,10 @@ func (s directorySwap) test(t *testing.T) {
 	// An earlier copy is the worst replacement, because its files have the same names.
 	must(start(t, c, o).Close())
 	must(os.CopyFS(restored, os.DirFS(path)))
+	if s.extras {
+		must(os.Symlink(top, top+"/alias"))
+		c.AuditLog, c.ScratchDir = top+"/alias/data/audit.log", top+"/alias/data/plain"
+	}
 	if s.linked {
 		for _, link := range []string{path, restored} {
 			target := filepath.Join(t.TempDir(), "target")
@@ -114,6 +120,24 @@ func (s directorySwap) test(t *testing.T) {
 		must(errors.Join(s.move(path, restored), s.move(aside, path)))
 		must(ledger.Verify(within(t), testClient(t, start(t, c, o).ClientEndpoints()[0])))
 	}
+}
+
+// TestMoveDuringStart: a member notices the move of its directory although its start still waits for the others.
+func TestMoveDuringStart(t *testing.T) {
+	membertest.Virtual(t, func(t *testing.T) {
+		c, top := membertest.NewCluster(t, 2), t.TempDir()
+		m := c.Members[0]
+		m.FS, m.Config.DataDir = vfs.Default, top+"/data"
+		c.Start(c.Members...)
+		c.Members[1].Stop()
+		m.Stop()
+		m.Launch()
+		time.Sleep(2 * time.Second)
+		fatalOnError(t)(os.Rename(top+"/data", top+"/aside"))
+		if err := m.Await(); !strings.Contains(fmt.Sprint(err), "moved or unmounted") {
+			t.Errorf("the start ends with %v", err)
+		}
+	})
 }
 
 // TestSwapDuringRepair: a snapshot in transit, the new store and the marker files all go to the locked directory.

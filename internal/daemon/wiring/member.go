@@ -171,6 +171,8 @@ type Member struct {
 	tasks     sync.WaitGroup
 	published chan struct{} // see Published
 
+	fileChecks sync.WaitGroup // see checkFiles
+
 	mu struct {
 		sync.Mutex
 		storeErr error // a failure of the store before the node existed
@@ -458,6 +460,7 @@ func (m *Member) Start(ctx context.Context, failed func(error)) error {
 	report := func(err error) { once.Do(func() { failed(err) }) }
 	running, cancel := context.WithCancel(context.Background())
 	m.stopNode = cancel
+	m.fileChecks.Go(func() { m.checkFiles(running) })
 	go func() {
 		defer close(m.nodeDone)
 		if err := m.node.Run(running); err != nil {
@@ -529,7 +532,6 @@ func (m *Member) StartTasks() {
 	m.tasks.Go(func() { t.KeepTokens(ctx, &n.TokenUses) })
 	m.tasks.Go(func() { t.KeepAlarms(ctx, n.AlarmCheck, m.guard, &leadertask.SpaceAlarm{Node: n}) })
 	m.tasks.Go(func() { t.Compact(ctx, period, revisions) })
-	m.tasks.Go(func() { node.Every(ctx, n.Clock, presentInterval, func() { failIf(m.files.Check()) }) })
 	m.tasks.Go(func() {
 		// Both must finish before clients are served, and serving waits for publish.
 		m.versions.Begin(ctx)
@@ -571,6 +573,7 @@ func (m *Member) Stop() {
 	if m.stopNode != nil {
 		m.stopNode()
 		<-m.nodeDone
+		m.fileChecks.Wait()
 	}
 }
 

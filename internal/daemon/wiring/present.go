@@ -1,10 +1,12 @@
 package wiring
 
 import (
+	"context"
 	"time"
 
 	"go.uber.org/zap"
 
+	"holdfast/internal/cluster/node"
 	"holdfast/internal/lib/directory"
 	"holdfast/internal/lib/filelimit"
 	"holdfast/internal/storage/datadir"
@@ -35,6 +37,16 @@ func (m *Member) keep(dir string) error {
 		m.files.Keep(dir)
 	}
 	return nil
+}
+
+// checkFiles writes deleted files back until ctx ends, and stops the member if its directory is moved. It begins with
+// the node, because a start lasts as long as the member needs to catch up.
+func (m *Member) checkFiles(ctx context.Context) {
+	node.Every(ctx, m.node.Clock, presentInterval, func() {
+		if err := m.files.Check(); err != nil {
+			m.node.Fail(err)
+		}
+	})
 }
 
 // warnOfNeighbours names the directories with data near an empty one. A changed --name changes the default of --data-dir.

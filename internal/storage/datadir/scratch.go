@@ -4,6 +4,8 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 
 	"holdfast/internal/lib/directory"
@@ -35,6 +37,7 @@ func (d *Dir) openScratch() (err error) {
 	if parent == "" {
 		return nil
 	}
+	parent = d.throughRoot(parent)
 	names, _ := d.fs.List(parent) // a missing directory is created below
 	for _, name := range names {
 		if strings.HasPrefix(name, scratchPrefix) {
@@ -50,6 +53,26 @@ func (d *Dir) openScratch() (err error) {
 		}
 	}
 	return fmt.Errorf("make a folder in --scratch-dir: %w", err)
+}
+
+// throughRoot returns a path inside the data directory as one that begins with d.root, and any other path as it is.
+// Only such names stay in the locked directory when it is moved (D4). Pinning --scratch-dir itself would not do,
+// because the member would then stop whenever a job cleans up temporary files.
+func (d *Dir) throughRoot(path string) string {
+	if !directory.OnDisk(d.fs) {
+		return path
+	}
+	root, rootErr := os.Stat(d.root)
+	absolute, err := filepath.Abs(path)
+	if rootErr != nil || err != nil {
+		return path
+	}
+	for dir := absolute; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
+		if info, err := os.Stat(dir); err == nil && os.SameFile(info, root) {
+			return filepath.Join(d.root, strings.TrimPrefix(absolute, dir))
+		}
+	}
+	return path
 }
 
 // takeScratch creates and locks a folder for temporary files. It fails if another process has taken the folder for

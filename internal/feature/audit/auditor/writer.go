@@ -13,6 +13,7 @@ import (
 
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/feature/audit/auditlog"
+	"holdfast/internal/lib/directory"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/changelog"
 	"holdfast/internal/state/command"
@@ -112,6 +113,11 @@ func (w *writer) handleResult(err error) {
 
 // open opens or reopens the audit file, and continues the changelog at the entry of its last line.
 func (w *writer) open() (err error) {
+	// The file may be in the data directory. If that was replaced, the path leads to the audit file of another history.
+	// No line is lost: the member is about to stop, and its next start writes the rest from the changelog.
+	if err := directory.CheckPins(w.node.FS); err != nil {
+		return err
+	}
 	if w.closed == nil {
 		w.file, err = auditlog.Open(w.path, w.options)
 	} else {
