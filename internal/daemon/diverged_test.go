@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -15,19 +16,28 @@ import (
 
 	"holdfast/internal/feature/diagnose/doctor"
 	"holdfast/internal/holdfastpb"
+	"holdfast/internal/lib/ident"
 	"holdfast/internal/testkit/membertest"
+	"holdfast/internal/testkit/servertest"
 )
 
 // Three members return from disk copies, and the newest starts last. It must never answer from its own history, and
 // must keep that history until the operator chooses it (replica.R6, integrity.G4).
 func TestMemberAheadOfLeader(t *testing.T) {
-	for _, c := range []struct{ lost, since int }{{1, 1}, {60, 1}, {3, 60}} {
-		membertest.RunVirtual(t, fmt.Sprintf("%+v", c), func(t *testing.T) { memberAheadOfLeader(t, c.lost, c.since) })
+	for _, f := range []fork{{1, 1, false}, {60, 1, false}, {3, 60, false}, {3, 60, true}} {
+		membertest.RunVirtual(t, fmt.Sprintf("%+v", f), f.test)
 	}
 }
 
-// memberAheadOfLeader lets the older copies lose some writes, and accept others before the newest copy starts.
-func memberAheadOfLeader(t *testing.T, lost, since int) {
+// fork describes the two histories.
+type fork struct {
+	lost      int  // writes that only the newest copy has
+	since     int  // writes that only the others have
+	truncated bool // their logs no longer reach back to the newest copy's last entry
+}
+
+// test lets the older copies lose some writes, and accept others before the newest copy starts.
+func (f fork) test(t *testing.T) {
 	c := membertest.StartCluster(t, 3)
 	newest := c.Members[rand.IntN(3)]
 	older := c.Others(newest)
@@ -37,10 +47,11 @@ func memberAheadOfLeader(t *testing.T, lost, since int) {
 	for _, m := range older {
 		copies = append(copies, m.FS.(*vfs.MemFS).CrashClone(vfs.CrashCloneCfg{}))
 	}
-	for range lost {
+	for range f.lost {
 		c.Put(atNewest, "key", "only in the newest copy")
 	}
 	c.Isolate(newest) // so that the stops cause no election that it hears of
+	last := newest.Node().Replica.Log().LastIndex()
 	newest.Stop()
 	for i, m := range older {
 		m.Kill()
@@ -48,8 +59,11 @@ func memberAheadOfLeader(t *testing.T, lost, since int) {
 	}
 	c.Net.HealAll()
 	c.Start(older...)
-	for range since {
+	for range f.since {
 		c.Put(atOlder, "key", "new")
+	}
+	if f.truncated {
+		truncateLogs(c, older, last)
 	}
 
 	mustRefuse := func() {
@@ -81,6 +95,9 @@ func memberAheadOfLeader(t *testing.T, lost, since int) {
 	if verdict.Finding != "diverged" || !strings.Contains(verdict.Sentence, newest.Name) {
 		t.Errorf("the verdict is %+v", verdict)
 	}
+	if incidents := fmt.Sprint(doctor.Summarize(overview, nil).Incidents); !strings.Contains(incidents, "quarantine") {
+		t.Errorf("the incidents are %s", incidents)
+	}
 
 	// It needs no leader to refuse after a restart.
 	newest.PowerCut()
@@ -96,4 +113,24 @@ func memberAheadOfLeader(t *testing.T, lost, since int) {
 		c.Start(newest)
 		c.MustRead(atNewest, "key", "only in the newest copy")
 	}
+}
+
+// truncateLogs makes the members drop their logs beyond an index. Their leader then has a store from a snapshot, and
+// has restarted, so it knows the earlier terms only if they were sent along and written to its disk.
+func truncateLogs(c *membertest.Cluster, members []*membertest.Member, beyond ident.Index) {
+	leader := c.Leader(members...)
+	follower := members[1-slices.Index(members, leader)]
+	if err := follower.Node().Snapshots.Refetch(c.T.Context()); err != nil {
+		c.T.Fatal(err)
+	}
+	follower.Config.LeaderPriority = 1
+	for _, m := range members {
+		m.Stop()
+		m.Config.CatchUpEntries = 1
+	}
+	c.Start(members...)
+	for _, m := range members {
+		servertest.WaitFor(c.T, "a truncation", func() bool { return m.Node().Replica.Log().FirstIndex() > beyond+10 })
+	}
+	servertest.WaitFor(c.T, "the new leader", func() bool { return follower.Node().Status().Leading })
 }

@@ -49,6 +49,7 @@ func (m *Member) recordExpiries(p *machine.Pending) {
 // caught up, so that replayed entries do not count as news.
 func (m *Member) recordChanges() {
 	last := m.recordedState()
+	last.Quarantine = "" // a divergence or a damaged store shows during the start, and is news all the same
 	compare := func() {
 		now := m.recordedState()
 		now.ReportChanges(last, m.record.Report)

@@ -107,7 +107,11 @@ func (a *applier) run() error {
 				a.readAhead(work)
 				n.Space.countSmallWrites(work)
 				local.PrevKV = n.hub.WantsPrevKV()
+				before := n.applied.Load().Position
 				err := n.Replica.ApplyWork(work, local, deliver)
+				if err == nil {
+					err = a.recordTerms(before, work)
+				}
 				n.Writers.End()
 				if err != nil {
 					return err

@@ -14,6 +14,7 @@ import (
 	"holdfast/internal/cluster/transport"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/machine"
+	"holdfast/internal/storage/store"
 )
 
 // The receiving side of snapshots. A snapshot becomes a store beside the current one. raft learns
@@ -241,6 +242,10 @@ func (in *incomingSnapshot) finish() error {
 	if want := in.message.GetSnapshot().GetMetadata(); m.Applied() != in.at || !proto.Equal(m.ConfState(), want.GetConfState()) {
 		return errors.Join(fmt.Errorf("%w: the store stands at %v with the configuration %v, and %v was announced",
 			snapshot.ErrWrongSnapshot, m.Applied(), m.ConfState(), want), closeStore(m))
+	}
+	// The new store has the sender's history, and this member may have to send it on.
+	if err := m.DB().AddTermBounds(store.DecodeTermBounds(in.message.GetContext())); err != nil {
+		return errors.Join(err, closeStore(m))
 	}
 	in.machine, in.mu.ended = m, errors.New("the snapshot is complete")
 	return nil

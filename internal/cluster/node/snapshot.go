@@ -123,6 +123,10 @@ func (s *Snapshots) take(m *raftpb.Message, id uint64) (*outgoingSnapshot, error
 		_ = source.Close()
 		return nil, fmt.Errorf("the store does not know yet that %v is a member", to)
 	}
+	if m.Context, err = s.termsThrough(at.Index); err != nil {
+		_ = source.Close()
+		return nil, err
+	}
 	source.Compare(func(after []byte) ([]snapshot.Piece, error) { return s.askPieces(to, id, after) })
 	o := &outgoingSnapshot{Source: source, node: s.node, message: m, since: s.node.now()}
 	s.mu.sending[to] = o

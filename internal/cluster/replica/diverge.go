@@ -6,6 +6,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/storage/store"
 )
 
 // A leader has every entry that was committed in its term or before (Leader Completeness, Raft thesis, section 3.6).
@@ -28,6 +29,7 @@ func (d *Divergence) Error() string {
 // findDivergence returns the proof that m contradicts what this member has committed, or nil.
 func (r *Replica) findDivergence(m *raftpb.Message) *Divergence {
 	var theirs ident.Position
+	var earlier store.TermBounds
 	var following []*raftpb.Entry
 	switch m.GetType() {
 	case raftpb.MsgApp:
@@ -36,6 +38,7 @@ func (r *Replica) findDivergence(m *raftpb.Message) *Divergence {
 	case raftpb.MsgSnap:
 		at := m.GetSnapshot().GetMetadata()
 		theirs = ident.Position{Index: ident.Index(at.GetIndex()), Term: ident.Term(at.GetTerm())}
+		earlier = store.DecodeTermBounds(m.GetContext())
 	case raftpb.MsgReadIndexResp:
 		// A leader gives a read index only after a commit in its own term, so that entry has the message's term. The
 		// answer can overtake the leader's first append, and must not release a read meanwhile.
@@ -45,6 +48,11 @@ func (r *Replica) findDivergence(m *raftpb.Message) *Divergence {
 	}
 	if m.GetTerm() < r.raw.BasicStatus().GetTerm() {
 		return nil // a deposed leader may well have entries that its successor has replaced
+	}
+	for _, bound := range earlier {
+		if ours, contradicted := r.contradictedBy(bound); contradicted {
+			return &Divergence{Leader: ident.MemberID(m.GetFrom()), OfLeader: bound, Committed: ours}
+		}
 	}
 	for {
 		if ours, contradicted := r.contradictedBy(theirs); contradicted {
@@ -74,6 +82,31 @@ func (r *Replica) contradictedBy(theirs ident.Position) (ours ident.Position, co
 		return ours, theirs.Term < ours.Term
 	}
 	return ours, theirs.Term != ours.Term
+}
+
+// TermBounds returns the entries on both sides of each change of the term in work for the applier. last is the position
+// of the store before that work. A leader sends them with a snapshot, in place of the entries that it has truncated.
+func TermBounds(last ident.Position, work []Work) (bounds store.TermBounds) {
+	for _, w := range work {
+		var entries []*raftpb.Entry
+		switch w := w.(type) {
+		case *Apply:
+			entries = w.Entries
+		case *Configure:
+			entries = []*raftpb.Entry{w.Entry}
+		}
+		for _, e := range entries {
+			next := position(e)
+			if next.Index <= last.Index {
+				continue // the store came from a snapshot that has this entry
+			}
+			if next.Term != last.Term {
+				bounds = append(bounds, last, next)
+			}
+			last = next
+		}
+	}
+	return bounds
 }
 
 // leave ends this member's part in raft, after m has proved a divergence. That is safe for the others, to whom it looks

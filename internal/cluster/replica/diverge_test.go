@@ -5,6 +5,9 @@ import (
 	"testing"
 
 	"go.etcd.io/raft/v3/raftpb"
+
+	"holdfast/internal/lib/ident"
+	"holdfast/internal/storage/store"
 )
 
 // R6: only a message that contradicts a committed entry takes a member out of raft.
@@ -19,6 +22,12 @@ func TestDivergence(t *testing.T) {
 		}
 		return m
 	}
+	// snapshot returns one that is far ahead. Term 6 began after the given entry.
+	snapshot := func(index ident.Index, term ident.Term) *raftpb.Message {
+		m := message(raftpb.MsgSnap, 6, 100, 6)
+		m.Context = store.TermBounds{{Index: index, Term: term}, {Index: index + 1, Term: 6}}.Encode()
+		return m
+	}
 	// The member is in term 5. Its entries 1 to 6 have the terms 1 2 2 4 4 4, and entry 5 is committed.
 	for name, c := range map[string]struct {
 		m     *raftpb.Message
@@ -29,6 +38,9 @@ func TestDivergence(t *testing.T) {
 		"an uncommitted entry is replaced":  {message(raftpb.MsgApp, 6, 4, 4, 4, 6), false},
 		"a leader that is far ahead":        {message(raftpb.MsgApp, 6, 100, 6), false},
 		"a late snapshot":                   {message(raftpb.MsgSnap, 5, 3, 2), false},
+		"a snapshot without entry 6":        {snapshot(5, 4), false},
+		"a snapshot without entry 5":        {snapshot(4, 4), true},
+		"a snapshot without term 4":         {snapshot(50, 3), true},
 		"a read index":                      {message(raftpb.MsgReadIndexResp, 6, 6, 0, 0), false},
 		"a committed entry is replaced":     {message(raftpb.MsgApp, 6, 3, 2, 4, 6), true},
 		"the same in the member's term":     {message(raftpb.MsgApp, 5, 3, 2, 5), true},

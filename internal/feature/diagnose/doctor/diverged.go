@@ -5,9 +5,11 @@ import "slices"
 // adviceDiverged lets the operator choose between two histories. Each may have acknowledged writes that the other
 // lacks.
 const adviceDiverged = "This happens when members return from disk copies of different ages. " +
+	"This member's copy may be the older or the newer one. " +
 	"Stop this member, and save its data: \"holdfast snapshot export DIRECTORY diverged.db\".\n" +
 	"To keep this member's history, back up the others and stop them. Move their data directories away. " +
-	"Start this member once with --force-new-cluster, and let the others join it empty.\n" +
+	"Start this member once with --force-new-cluster, and let the others join it empty. " +
+	"Without --peers, each of them must be added as a new member first.\n" +
 	"To keep the history of the others, move this member's data directory away, and replace it like a member " +
 	"whose disk is lost. If the others have no quorum, first start one of them with --force-new-cluster."
 
