@@ -24,8 +24,8 @@ import (
 // Three members return from disk copies, and the newest starts last. It must never answer from its own history, and
 // must keep that history until the operator chooses it (replica.R6, integrity.G4).
 func TestMemberAheadOfLeader(t *testing.T) {
-	for _, f := range []fork{{1, 1, false}, {60, 1, false}, {3, 60, false}, {3, 60, true}} {
-		membertest.RunVirtual(t, fmt.Sprintf("%+v", f), f.test)
+	for _, f := range []fork{{60, 1, false}, {1, 1, false}, {3, 60, false}, {3, 60, true}} {
+		membertest.RunVirtual(t, fmt.Sprintf("%+v", f), func(t *testing.T) { memberAheadOfLeader(t, f) })
 	}
 }
 
@@ -36,8 +36,8 @@ type fork struct {
 	truncated bool // their logs no longer reach back to the newest copy's last entry
 }
 
-// test lets the older copies lose some writes, and accept others before the newest copy starts.
-func (f fork) test(t *testing.T) {
+// memberAheadOfLeader lets the older copies lose some writes, and accept others before the newest copy starts.
+func memberAheadOfLeader(t *testing.T, f fork) {
 	c := membertest.StartCluster(t, 3)
 	newest := c.Members[rand.IntN(3)]
 	older := c.Others(newest)
@@ -76,6 +76,11 @@ func (f fork) test(t *testing.T) {
 		if code, _ := membertest.Get(t, "http://"+newest.ClientAddress+"/readyz"); code == http.StatusOK {
 			t.Error("/readyz passes")
 		}
+	}
+	// A member that misses the divergence exchanges messages with its leader without end. Virtual time must pass
+	// meanwhile, or the test would hang instead of failing.
+	for _, m := range older {
+		c.Net.Delay(newest.Host, m.Host, 20*time.Millisecond)
 	}
 	c.Start(newest)
 	mustRefuse()

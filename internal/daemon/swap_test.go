@@ -116,6 +116,9 @@ func (s directorySwap) test(t *testing.T) {
 	if got := describeTree(t, path); got != want {
 		t.Errorf("the new directory had\n%s\nand now has\n%s", want, got)
 	}
+	if s.extras && describeTree(t, aside+"/plain") != "" {
+		t.Error("temporary files are left in the old directory")
+	}
 	if !s.deleted {
 		must(errors.Join(s.move(path, restored), s.move(aside, path)))
 		must(ledger.Verify(within(t), testClient(t, start(t, c, o).ClientEndpoints()[0])))
