@@ -112,3 +112,32 @@ func TestOldFilesAreNotRead(t *testing.T) {
 		t.Errorf("within the missing file: %v", err)
 	}
 }
+
+// The first lines of stored files go on ruling out the files before them, and today's writer continues their times.
+// Each of the files in testdata/periods has some of 20 puts, one a second.
+func TestGoldenPeriods(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "audit.log")
+	must(t, os.CopyFS(filepath.Dir(path), os.DirFS("testdata/periods")))
+	must(t, new(Checker).CheckPath(path))
+	header, err := firstLine(path)
+	must(t, err)
+	got := fmt.Sprint(header.PreviousStart, " ", header.PreviousEarliest, " ", header.PreviousLatest, " ",
+		header.LatestSoFar)
+	if want := "10 2200-01-01T00:00:08.000Z 2200-01-01T00:00:14.000Z 2200-01-01T00:00:14.000Z"; got != want {
+		t.Errorf("the first line says %s, want %s", got, want)
+	}
+
+	f, err := Open(path, Options{MaxBytes: 1500})
+	must(t, err)
+	for i := range 10 {
+		appendAt(t, f, second(20+i))
+	}
+	must(t, errors.Join(f.Sync(), f.Close(), new(Checker).CheckPath(path)))
+	files, err := Files(path)
+	must(t, err)
+	must(t, os.WriteFile(files[0], []byte("a reader would report this\n"), 0o600))
+	indexes, _, err := readPeriod(path, Period{second(18), second(21)})
+	if err != nil || !slices.Equal(indexes, []uint64{19, 20, 21, 22}) {
+		t.Errorf("the period has %v, %v", indexes, err)
+	}
+}
