@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -97,9 +98,14 @@ func (o *eventsOptions) run(cmd *cobra.Command, f *connect.Program) error {
 	}
 	printer := &EventPrinter{Command: cmd, JSON: form == "json", Dates: true}
 	if to != nil {
-		return to.WithExtension(cmd, func(ctx context.Context, client *clientv3.Client) error {
-			return o.show(ctx, clusterEvents(client, to.Timeout), q, printer)
+		err := to.WithExtension(cmd, func(ctx context.Context, client *clientv3.Client) error {
+			return o.show(ctx, clusterEvents(client, to), q, printer)
 		})
+		if failure, ok := errors.AsType[*cmdline.Error](err); ok && failure.Code == cmdline.ExitNoConnection {
+			failure.Hint = strings.TrimSpace(failure.Hint +
+				"\nOn a member's machine, \"holdfast events --data-dir=DIR\" needs neither a login nor a quorum.")
+		}
+		return err
 	}
 	for i, dir := range o.dirs {
 		if o.dirs[i], err = cmdline.NormalizePath(cmd, dir); err != nil {
@@ -141,12 +147,14 @@ func (o *eventsOptions) show(ctx context.Context, source record.Source, q *holdf
 
 // clusterEvents returns the source that asks a cluster. After its first answer, an outage of the endpoints is a gap and
 // no error, because that is when --follow is needed.
-func clusterEvents(client *clientv3.Client, timeout time.Duration) record.Source {
+func clusterEvents(client *clientv3.Client, to *connect.Connector) record.Source {
 	browse, answered := holdfastpb.NewBrowseClient(client.ActiveConnection()), false
 	return func(ctx context.Context, q *holdfastpb.EventsRequest) (*holdfastpb.EventsResponse, error) {
-		ctx, cancel := context.WithTimeout(ctx, timeout)
+		ctx, cancel := context.WithTimeout(ctx, to.Timeout)
 		defer cancel()
-		story, err := browse.Events(ctx, q, grpc.WaitForReady(true), grpc.MaxCallRecvMsgSize(64<<20))
+		story, err := connect.FromNewRelease(ctx, to, func() (*holdfastpb.EventsResponse, error) {
+			return browse.Events(ctx, q, grpc.WaitForReady(true), grpc.MaxCallRecvMsgSize(64<<20))
+		})
 		outage := status.Code(err) == codes.Unavailable || errors.Is(ctx.Err(), context.DeadlineExceeded)
 		if err != nil && answered && outage {
 			gap := &holdfastpb.RecordGap{Member: "The cluster", Reason: "no endpoint answers; trying again",

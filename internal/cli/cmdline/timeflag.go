@@ -28,25 +28,39 @@ func ParseTime(flag, text string, now time.Time) (time.Time, error) {
 	return t, nil
 }
 
+// ParseUntil reads the value of --until, and refuses a time before since, which may be zero. A time of day alone means
+// its last occurrence, unless that is before since: at 03:00, the period from 02:00 to 04:00 ends today.
+func ParseUntil(text string, since, now time.Time) (time.Time, error) {
+	until, err := ParseTime("until", text, now)
+	if err != nil || !until.Before(since) {
+		return until, err
+	}
+	// Only a time of day can follow "today".
+	if today, err := timetext.Parse("today "+text, now); err == nil && !today.Before(since) {
+		return today, nil
+	}
+	return time.Time{}, BadArguments("--until is %s, which is before --since, %s", timetext.Format(until),
+		timetext.Format(since))
+}
+
 // ParsePeriod reads the values of --since and --until, and returns milliseconds since 1970. Without --until, end is 0.
 // Without --since, the period has the given length.
 func ParsePeriod(since, until string, length time.Duration, now time.Time) (start, end int64, err error) {
-	last := now
-	if until != "" {
-		if last, err = ParseTime("until", until, now); err != nil {
-			return 0, 0, err
-		}
-		end = max(last.UnixMilli(), 1)
-	}
-	first := last.Add(-length)
+	var first time.Time
 	if since != "" {
 		if first, err = ParsePastTime("since", since, now); err != nil {
 			return 0, 0, err
 		}
 	}
-	if until != "" && last.Before(first) {
-		return 0, 0, BadArguments("--until is %s, which is before --since, %s", timetext.Format(last),
-			timetext.Format(first))
+	last := now
+	if until != "" {
+		if last, err = ParseUntil(until, first, now); err != nil {
+			return 0, 0, err
+		}
+		end = max(last.UnixMilli(), 1)
+	}
+	if since == "" {
+		first = last.Add(-length)
 	}
 	return max(first.UnixMilli(), 0), end, nil
 }

@@ -117,16 +117,11 @@ func (o *auditFilter) parsePeriod(follow bool) (err error) {
 	if err != nil || o.until == "" {
 		return err
 	}
-	o.period.Until, err = cmdline.ParseTime("until", o.until, now)
-	switch {
-	case err != nil:
-		return err
-	case follow:
+	if follow {
 		return cmdline.BadArguments("--until cannot be used with --follow")
-	case o.period.Until.Before(o.period.Since):
-		return cmdline.BadArguments("--until is before --since")
 	}
-	return nil
+	o.period.Until, err = cmdline.ParseUntil(o.until, o.period.Since, now)
+	return err
 }
 
 // printNoMatch prints that no line has passed the filter, and which methods the file contains.

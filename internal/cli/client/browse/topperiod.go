@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"holdfast/internal/cli/cmdline"
 	"holdfast/internal/cli/connect"
@@ -78,8 +79,14 @@ func topOfPeriod(cmd *cobra.Command, f *connect.Program, since, until string, r 
 	if r.Since, r.Until, err = cmdline.ParsePeriod(since, until, 5*time.Minute, time.Now()); err != nil {
 		return err
 	}
-	return f.Browse(cmd, func(ctx context.Context, client holdfastpb.BrowseClient, p *output.Printer) error {
-		load, err := client.Load(ctx, r)
+	c, p, err := f.Connect(cmd, output.BasicFormats)
+	if err != nil {
+		return err
+	}
+	return c.WithExtension(cmd, func(ctx context.Context, client *clientv3.Client) error {
+		load, err := connect.FromNewRelease(ctx, c, func() (*holdfastpb.LoadResponse, error) {
+			return holdfastpb.NewBrowseClient(client.ActiveConnection()).Load(ctx, r)
+		})
 		if err != nil {
 			return err
 		}
