@@ -22,6 +22,12 @@ func TestTimeline(t *testing.T) {
 	list[2].Stop() // ends its period
 	list[2].Restart()
 
+	for range 30 { // more events than the page lists at first
+		if r := servertest.Run(t, "", "upgrade", "finish", "--endpoints="+list[0].Endpoint()); r.Code != 0 {
+			t.Fatal(r)
+		}
+	}
+
 	w := open(t)
 	w.visit(list[0].Endpoint())
 	w.sees("m3 crashed")
@@ -30,7 +36,12 @@ func TestTimeline(t *testing.T) {
 	w.until("!!document.querySelector('.marks .incident')")
 	const writes = "document.querySelectorAll('.plot')[2].querySelector('path.line2')"
 	w.until(writes + ".getAttribute('d') !== ''")
-	spike := value[[]float64](w, fmt.Sprintf("(box => [box.x - 1, box.y + 2])(%s.getBoundingClientRect())", writes))
+	spike := value[[]float64](w, fmt.Sprintf("(box => [box.x - 5, box.y + 2])(%s.getBoundingClientRect())", writes))
 	w.do(chromedp.MouseClickXY(spike[0], spike[1]))
 	w.until(`/<b>big\s+Put[^]*127.0.0.1[^]*1.0 MB/.test(document.querySelector('.selection').innerText)`)
+
+	const events = `document.querySelector('section[aria-label="Events"]')`
+	w.sees("Show all events")
+	value[bool](w, "("+events+".querySelector('button').click(), true)")
+	w.until(events + ".innerText.includes('m3 crashed')")
 }

@@ -153,7 +153,7 @@ export function graph(title, unit, lines, pointed, selected) {
     const [since, until] = dragged(event)
     pressed = null
     if (until - since > span / 100) selected?.(since, until)
-    else selectPeak(since, span / 100)
+    else selectPeak(since, span / 40)
   }
   plot.onpointercancel = () => pressed = null
   plot.onpointerleave = (/** @type {PointerEvent} */ event) => event.pointerType === 'touch' || move(null)

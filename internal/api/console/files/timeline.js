@@ -66,6 +66,7 @@ export function timeline(address) {
     periods.map(([text, ms]) => el('option', { value: ms }, text)))
   const member = el('select', { onchange: () => change({ member: member.value }) })
   const now = button('Back to now', () => change({ at: 0 }))
+  let listsAll = false
   let [reads, selections, readAt] = [0, 0, 0] // the counters tell a late response from the latest one
 
   /** @param {Partial<View>} changes */
@@ -122,8 +123,14 @@ export function timeline(address) {
       drawings[i].draw(points, Number(load.step), view.span, { lines, until, events: story.events })
     })
     fill(said, gapList(load.gaps), story.more && el('p', { class: 'dim' }, 'Only the newest 1,000 events are marked.'))
-    const title = story.events.length > listedEvents ? `The last ${listedEvents} events` : 'Events'
-    renew(events, story.events.length > 0 && [el('h2', {}, title), eventList(story.events.slice(-listedEvents))])
+    const listed = listsAll ? story.events : story.events.slice(-listedEvents)
+    const cut = listed.length < story.events.length
+    renew(events, listed.length > 0 && [
+      el('h2', {}, cut ? `The last ${listedEvents} events` : 'Events'), eventList(listed),
+      cut && button('Show all events', () => {
+        listsAll = true
+        return read()
+      })])
   }
 
   // A long period costs every member a read of its record, and gets a new point only now and then.
