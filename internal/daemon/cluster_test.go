@@ -196,6 +196,7 @@ func testForceNewCluster(t *testing.T) {
 			c.MustRead(client, fmt.Sprint("key", i), fmt.Sprint(i))
 		}
 		c.Put(client, "alone", "x")
+		mustHaveEvent(c, client, "m1 removed all other members")
 		if got, want := listedNames(c, client), whole(survivor); got != want {
 			t.Errorf("the members are %s, not %s", got, want)
 		}

@@ -129,7 +129,7 @@ func (n *night) crash() {
 
 func (n *night) leakKeys() {
 	client, who := n.connect("leaker", n.Members[0])
-	n.expect(10, `the live data grew from .* to 4.\d MB .*, mostly Txn of /jobs/\* by %s`, who)
+	n.expect(10, `the live data grew from .* to 4.\d MB .* of m1 added \S+ MB, mostly Txn of /jobs/\* by %s`, who)
 	for i := range 10 {
 		var puts []clientv3.Op
 		for j := range 100 {
@@ -175,6 +175,61 @@ func (n *night) expireLeases() {
 	}
 }
 
+func (n *night) revokeLease() {
+	client, who := n.connect("cleaner", n.Members[1])
+	lease, err := client.Grant(n.T.Context(), 100)
+	n.must(nil, err)
+	for i := range 6 {
+		var puts []clientv3.Op
+		for j := range 100 {
+			puts = append(puts, clientv3.OpPut(fmt.Sprint("/nodes/", i, "-", j), "", clientv3.WithLease(lease.ID)))
+		}
+		n.must(client.Txn(n.T.Context()).Then(puts...).Commit())
+	}
+	n.expect(10, `600 keys were deleted through m2 .*, mostly LeaseRevoke of /nodes/\* by %s`, who)
+	n.must(client.Revoke(n.T.Context(), lease.ID))
+}
+
+// lockOut changes the password of a client, which goes on trying the old one.
+func (n *night) lockOut() {
+	root, admin := n.connect("root", n.Members[0])
+	client, who := n.connect("lister", n.Members[1])
+	n.expect(1, `%s changed the password of lister`, admin)
+	n.expect(10, `calls failed on m2 .*, mostly Authenticate by %s; .* "authentication failed`, who)
+	n.must(root.UserChangePassword(n.T.Context(), "lister", "secret"))
+	for i := range 30 {
+		user := "lister"
+		if i%3 == 0 {
+			user = "secret" // the password in the wrong field
+		}
+		if _, err := client.Authenticate(n.T.Context(), user, "password"); err == nil {
+			n.T.Fatal("the old password works")
+		}
+	}
+}
+
+func (n *night) exceedLimit() {
+	client, who := n.connect("leaker", n.Members[2])
+	n.expect(10, `m3 refused 12 calls .*, mostly Txn of /jobs/a by %s`, who)
+	for range 12 {
+		reads := slices.Repeat([]clientv3.Op{clientv3.OpGet("/jobs/a")}, 200)
+		if _, err := client.Txn(n.T.Context()).Then(reads...).Commit(); err == nil {
+			n.T.Fatal("a transaction may have 200 operations")
+		}
+	}
+}
+
+// mustHaveEvent waits until the events of a cluster contain a text.
+func mustHaveEvent(c *membertest.Cluster, client *clientv3.Client, text string) {
+	c.Eventually("the event "+text, func(ctx context.Context) error {
+		story, err := holdfastpb.NewBrowseClient(client.ActiveConnection()).Events(ctx, &holdfastpb.EventsRequest{})
+		if err == nil && !strings.Contains(story.String(), text) {
+			return fmt.Errorf("the events are %v", story)
+		}
+		return err
+	})
+}
+
 // operate does what an administrator does.
 func (n *night) operate() {
 	client, who := n.connect("root", n.Members[0])
@@ -189,6 +244,7 @@ func (n *night) operate() {
 	time.Sleep(2 * time.Second)
 	n.expect(2, `was removed from the cluster`)
 	n.expect(2, `the alarm NOSPACE of member 7 was cleared`)
+	n.expect(2, `%s cleared an alarm`, who)
 	n.expect(2, `%s began a backup`, who)
 	n.must(client.MemberRemove(ctx, added.Member.ID))
 	n.must(client.AlarmDisarm(ctx, &clientv3.AlarmMember{}))
@@ -198,13 +254,13 @@ func (n *night) operate() {
 	}
 }
 
-// After eight incidents and a restart of all members, the record names each cause, time and culprit once.
+// After a series of incidents and a restart of all members, the record names each cause, time and culprit once.
 func TestIncidents(t *testing.T) { membertest.Virtual(t, testIncidents) }
 
 func testIncidents(t *testing.T) {
 	n := beginNight(t)
 	for _, stage := range []func(){n.stallDisk, n.cutLink, n.crash, n.leakKeys, n.floodWithLists, n.deleteKeys,
-		n.leakWatches, n.expireLeases, n.operate} {
+		n.revokeLease, n.lockOut, n.exceedLimit, n.leakWatches, n.expireLeases, n.operate} {
 		stage()
 		n.nextPeriod()
 	}
@@ -256,6 +312,7 @@ func (n *night) checkStory(browse holdfastpb.BrowseClient) {
 		if !byClient {
 			continue
 		}
+		who, _, _ = strings.Cut(who, ";")
 		then := want.from.UnixMilli()
 		load, err := browse.Load(t.Context(), &holdfastpb.LoadRequest{Since: then, Until: then + 1})
 		n.must(nil, err)

@@ -55,6 +55,7 @@ func (m *Member) recordChanges() {
 		now.ReportChanges(last, m.record.Report)
 		last = now
 	}
+	compare()
 	m.tasks.start(func(ctx context.Context) {
 		node.Every(ctx, m.node.Clock, time.Second, compare)
 		compare()

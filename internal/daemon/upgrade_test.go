@@ -156,6 +156,7 @@ func testVersionIsRaisedByCommandOnly(t *testing.T) {
 	c.Eventually("raise to 3", func(ctx context.Context) error { return raise(ctx, c.Client(old), 3) })
 	awaitVersion(c, c.Members[1], 3, latest)
 	c.Put(c.Client(old), "a", "3")
+	mustHaveEvent(c, client, "the cluster format version rose from 1 to 3")
 	wantError(t, "a lower version", raise(within(t), client, 2), "cannot be lowered")
 	finishUpgrade(c, client)
 	finishUpgrade(c, client)

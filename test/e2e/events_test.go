@@ -6,12 +6,13 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 
 	"holdfast/internal/testkit/servertest"
 )
 
-// The commands tell of a kill and of a client, from a running member and from its encrypted directory.
+// The commands tell of a kill, a pause and a client, from a running member and from its encrypted directory.
 func TestEventsIntegration(t *testing.T) {
 	t.Parallel()
 	says := func(want string, args ...string) servertest.Result {
@@ -34,6 +35,10 @@ func TestEventsIntegration(t *testing.T) {
 	s.Kill()
 	s.Restart()
 	servertest.WaitFor(t, "the crash is shown", func() bool { return strings.Contains(follower.Output(), "crashed") })
+	s.Signal(syscall.SIGSTOP)
+	says("events --data-dir", "events", at, "--user=root:password", "--dial-timeout=2500ms")
+	s.Signal(syscall.SIGCONT)
+	servertest.WaitFor(t, "the pause is shown", func() bool { return strings.Contains(follower.Output(), "not run") })
 	says("OK", "put", at, "/odd\x1b[2J/key", "value")
 	s.Stop()
 	s.Restart()

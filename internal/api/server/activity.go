@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"strings"
 	"sync"
@@ -10,6 +11,7 @@ import (
 	"holdfast/internal/feature/diagnose/activity"
 	"holdfast/internal/feature/diagnose/record"
 	"holdfast/internal/holdfastpb"
+	"holdfast/internal/lib/event"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/listener"
 	"holdfast/internal/state/command"
@@ -59,7 +61,7 @@ func activityKind(service, name string) activity.Kind {
 // record counts a finished unary call, and lists it if it was slow. Calls of Lock and Election (the services named v3…)
 // wait by design and are not timed, nor are those that ask all members for these statistics.
 func (r *activityRecorder) record(ctx context.Context, m *method, c *finishedCall, took time.Duration) {
-	r.s.sampleCall(ctx, m, c.request, int64(c.bytes), took, c.err)
+	r.s.sampleCall(ctx, m, c, took)
 	if c.err != nil {
 		r.errors[m.activityKind].Add(1)
 	}
@@ -72,7 +74,7 @@ func (r *activityRecorder) record(ctx context.Context, m *method, c *finishedCal
 		return
 	}
 	call := activity.Call{Began: c.start, Took: took, Method: m.full, Client: listener.RemoteAddress(ctx),
-		User: r.s.Access.UserOf(ctx), Request: describe(m.name, c.request)}
+		User: cmp.Or(c.login, r.s.Access.UserOf(ctx)), Request: describe(m.name, c.request)}
 	r.slow.Observe(call)
 	recorded.SetSlowest(slowCallOf(call, ""))
 }
@@ -108,12 +110,15 @@ func (r *activityRecorder) run() {
 	defer close(r.done)
 	last := r.totals()
 	for {
+		now := time.Now()
+		due := now.Add(time.Second - time.Duration(now.Nanosecond()))
 		select {
 		case <-r.s.stopping:
 			r.endPeriod(&last, r.totals(), time.Millisecond)
 			return
-		case <-time.After(time.Second - time.Duration(time.Now().Nanosecond())):
+		case <-time.After(time.Until(due)):
 		}
+		r.reportPause(time.Since(due))
 		r.reads.Tick()
 		r.slow.Tick()
 		r.s.o.Record.Calls.Tick()
@@ -121,6 +126,17 @@ func (r *activityRecorder) run() {
 			r.endPeriod(&last, r.totals(), record.Interval)
 		}
 	}
+}
+
+// reportPause records that a timer was late by a second or more. The wait for a timer needs no lock and no disk, and
+// uses the monotonic clock, so the process itself was held up. To other members that looks like a broken network.
+func (r *activityRecorder) reportPause(late time.Duration) {
+	if late < time.Second {
+		return
+	}
+	what := event.Textf("%v had not run for %.1f s: it was frozen, or short of CPU or memory",
+		r.s.node.MemberID(), late.Seconds())
+	r.s.o.Record.Report(event.Event{Kind: event.Paused, What: what})
 }
 
 // endPeriod records the time between two readings, and replaces the earlier one. The end is rounded down to unit.

@@ -59,6 +59,9 @@ func (s *Server) endCall(ctx context.Context, m *method, start time.Time, err er
 	if m.operation != "" && err == nil {
 		s.reportOperation(ctx, m, decoded)
 	}
+	if decoded != nil && err == nil {
+		s.reportLostAccess(ctx, decoded)
+	}
 	s.auditRefusal(ctx, m, err, request, decoded)
 }
 
@@ -85,7 +88,7 @@ func (s *Server) wrapUnary(m *method, srv any, generated grpc.MethodHandler) grp
 			s.endCall(ctx, m, start, err, request.data, request.decoded)
 			size, count := a.size()
 			s.timeCall(ctx, m, finishedCall{start: start, err: err, request: request.data, bytes: size, count: count,
-				readOnly: m.name == "Txn" && s.onlyReads(request.data, a)})
+				readOnly: m.name == "Txn" && s.onlyReads(request.data, a), login: s.loginOf(request.decoded)})
 			request.claim.Close()
 		}()
 		if m.unary != nil {

@@ -3,10 +3,13 @@ package server
 import (
 	"cmp"
 	"context"
+	"errors"
 	"net/netip"
 	"strings"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -20,25 +23,51 @@ import (
 
 // This file tells the record who has caused which load. Users and keys are looked up only for the calls in its sample.
 
-// sampleCall offers a finished call to the record. request is nil for a method without keys.
-func (s *Server) sampleCall(ctx context.Context, m *method, request []byte, sent int64, took time.Duration, err error) {
+// sampleCall offers a finished call to the record.
+func (s *Server) sampleCall(ctx context.Context, m *method, c *finishedCall, took time.Duration) {
 	if m.waits || m.asksAll {
 		took = 0 // waiting for a lock or for other members is no load
 	}
-	bytes := int64(len(request)) + sent
+	bytes := int64(len(c.request)) + int64(c.bytes)
 	weight := s.o.Record.Calls.Weight(record.Cost(bytes, took, 0))
 	if weight == 0 {
 		return
 	}
-	row := s.describeCall(ctx, m.name, request)
+	row := s.describeCall(ctx, m.name, c.request)
+	row.User = cmp.Or(c.login, row.User)
 	row.Calls, row.Bytes, row.Seconds = 1, float32(bytes), float32(took.Seconds())
-	if err != nil {
+	switch {
+	case c.err == nil:
+	case metLimit(c.err):
+		row.Errors, row.Refused = 1, 1
+	default:
 		row.Errors = 1
-	}
-	if status.Code(err) == codes.ResourceExhausted {
-		row.Refused = 1
+		s.o.Record.Calls.AddFailure(reasonOf(c.err), weight)
 	}
 	s.o.Record.Calls.Add(row, weight)
+}
+
+// metLimit reports whether a call was refused at a limit. etcd's errors for two limits have the code InvalidArgument.
+func metLimit(err error) bool {
+	return status.Code(err) == codes.ResourceExhausted ||
+		errors.Is(err, rpctypes.ErrGRPCRequestTooLarge) || errors.Is(err, rpctypes.ErrGRPCTooManyOps)
+}
+
+// reasonOf returns the text of one of etcd's errors. Any other text may quote the request, so its code stands for it.
+func reasonOf(err error) string {
+	if known, ok := errors.AsType[rpctypes.EtcdError](rpctypes.Error(err)); ok {
+		return strings.TrimPrefix(known.Error(), "etcdserver: ")
+	}
+	return status.Code(err).String()
+}
+
+// loginOf returns the user that a decoded request tries to log in as, or "". It returns only the name of a user that
+// exists, because any other name may be a password in the wrong field.
+func (s *Server) loginOf(request any) string {
+	if r, ok := request.(*pb.AuthenticateRequest); ok && s.node.Auth().Snapshot().User(r.Name) != nil {
+		return r.Name
+	}
+	return ""
 }
 
 // sampleEnd offers a streaming call to the record. Only a RangeStream works for as long as it lasts.
@@ -49,7 +78,8 @@ func (c *servedStream) sampleEnd(start time.Time, err error) {
 		request, took = f.data, time.Since(start)
 		c.s.activity.times[c.m.activityKind].Observe(took)
 	}
-	c.s.sampleCall(c.ServerStream.Context(), c.m, request, c.bytes.Load(), took, err)
+	call := finishedCall{request: request, bytes: int(c.bytes.Load()), err: err}
+	c.s.sampleCall(c.ServerStream.Context(), c.m, &call, took)
 }
 
 // writeMethods names the methods whose commands add or delete keys.
@@ -70,6 +100,9 @@ func (s *Server) sampleEffect(ctx context.Context, method string, request []byte
 		return
 	}
 	row := s.describeCall(ctx, method, request)
+	if reply.Revoked != nil {
+		row.Key, row.Below = keyspace.NameOf(*reply.Revoked)
+	}
 	row.Deleted, row.AddedBytes = float32(deleted), float32(reply.AddedBytes)
 	s.o.Record.Calls.Add(row, weight)
 }

@@ -16,20 +16,47 @@ var operations = map[string]string{
 	"MemberPromote":       "promoted a learner",
 	"Change":              "changed the membership",
 	"MoveLeader":          "moved the leadership",
-	"Alarm":               "raised or cleared an alarm",
+	"Alarm":               "raised an alarm",
 	"Snapshot":            "saved a snapshot",
 	"Repair":              "repaired a member",
 	"Purge":               "purged deleted values",
-	"RaiseMachineVersion": "finished an upgrade",
+	"RaiseMachineVersion": `ran "upgrade finish"`, // which may have had nothing to do
 	"AuthEnable":          "enabled authentication",
 	"AuthDisable":         "disabled authentication",
 }
 
 // reportOperation records who has made a successful call that is listed in operations.
 func (s *Server) reportOperation(ctx context.Context, m *method, request any) {
-	if r, ok := request.(*pb.AlarmRequest); ok && r.Action == pb.AlarmRequest_GET {
+	did := m.operation
+	if r, ok := request.(*pb.AlarmRequest); ok {
+		switch r.Action {
+		case pb.AlarmRequest_GET:
+			return
+		case pb.AlarmRequest_DEACTIVATE:
+			did = "cleared an alarm"
+		}
+	}
+	what := event.Textf("%s %s through %v", s.describeCaller(ctx), did, s.node.MemberID())
+	s.o.Record.Report(event.Event{Kind: event.Operation, What: what})
+}
+
+// reportLostAccess records a successful call that takes access away, because it explains the errors that follow.
+func (s *Server) reportLostAccess(ctx context.Context, request any) {
+	var did string
+	switch r := request.(type) {
+	case *pb.AuthUserDeleteRequest:
+		did = "deleted the user " + r.Name
+	case *pb.AuthUserChangePasswordRequest:
+		did = "changed the password of " + r.Name
+	case *pb.AuthUserRevokeRoleRequest:
+		did = "revoked the role " + r.Role + " from " + r.Name
+	case *pb.AuthRoleDeleteRequest:
+		did = "deleted the role " + r.Role
+	case *pb.AuthRoleRevokePermissionRequest:
+		did = "revoked the permission of the role " + r.Role + " for " + string(r.Key)
+	default:
 		return
 	}
-	what := event.Textf("%s %s through %v", s.describeCaller(ctx), m.operation, s.node.MemberID())
-	s.o.Record.Report(event.Event{Kind: event.Operation, What: what})
+	what := event.Textf("%s %s through %v", s.describeCaller(ctx), did, s.node.MemberID())
+	s.o.Record.Report(event.Event{Kind: event.Access, What: what})
 }

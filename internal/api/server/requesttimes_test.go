@@ -46,8 +46,11 @@ func TestSlowCallNamesUser(t *testing.T) {
 	core, logs := observer.New(zap.DebugLevel)
 	w := newWorld(t, Options{Logger: zap.New(core)})
 	_, _ = w.kv.Range(w.as("alice"), &pb.RangeRequest{Key: []byte("a")})
-	if logs.FilterMessage("request stats").FilterField(zap.String("user", "alice")).Len() != 1 {
-		t.Error(logs.All())
+	lines := logs.FilterMessage("request stats").FilterField(zap.String("user", "alice"))
+	for _, method := range []string{"/etcdserverpb.Auth/Authenticate", "/etcdserverpb.KV/Range"} {
+		if lines.FilterField(zap.String("response type", method)).Len() != 1 {
+			t.Error(method, logs.All())
+		}
 	}
 }
 
@@ -58,7 +61,7 @@ func BenchmarkRecordPut(b *testing.B) {
 	request := command.AppendPut(nil, &command.Put{Key: []byte("/a/b/00"), Value: make([]byte, 256)})
 	for i := 1; b.Loop(); i++ {
 		request[7], request[8] = byte(i), byte(i>>8)
-		s.sampleCall(ctx, m, request, 30, time.Millisecond, nil)
+		s.sampleCall(ctx, m, &finishedCall{request: request, bytes: 30}, time.Millisecond)
 		s.sampleEffect(ctx, m.name, request, &machine.Reply{AddedKeys: 1, AddedBytes: 263})
 		m.requestTimes.observe(time.Millisecond, nil)
 		if i%100_000 == 0 {

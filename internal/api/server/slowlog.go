@@ -19,6 +19,7 @@ type finishedCall struct {
 	request  []byte // nil for services other than KV and Lease, whose calls are logged without details
 	bytes    int    // of the answer
 	count    int64  // of its keys
+	login    string // the user that an Authenticate is for
 	readOnly bool   // it is a transaction that only reads
 }
 
@@ -55,7 +56,7 @@ func (s *Server) timeCall(ctx context.Context, m *method, c finishedCall) {
 		zap.Int64("response count", responseCount),
 		zap.Int("response size", responseSize),
 		zap.String("request content", describe(m.name, c.request)),
-		zap.String("user", s.Access.UserOf(ctx)),
+		zap.String("user", cmp.Or(c.login, s.Access.UserOf(ctx))),
 	)
 }
 

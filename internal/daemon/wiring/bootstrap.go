@@ -11,6 +11,7 @@ import (
 	"holdfast/internal/cluster/replica"
 	"holdfast/internal/config"
 	"holdfast/internal/feature/recovery/archiver"
+	"holdfast/internal/lib/event"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/machine"
 	"holdfast/internal/state/member"
@@ -187,5 +188,7 @@ func (m *Member) forceNewCluster() error {
 	m.o.Logger.Warn("--force-new-cluster: this member is now a single-member cluster, with all its data; writes that only the other members "+
 		"had acknowledged are lost; never start the others again with their old data; leave the flag out at the next start",
 		zap.Stringers("removed", removed))
+	m.o.Events.Report(event.Membership, "%s removed all other members, because it was started with --force-new-cluster",
+		m.config.Name)
 	return nil
 }

@@ -21,6 +21,7 @@ const (
 	Stopped      Kind = "stopped"
 	Failed       Kind = "failed"  // the member stopped itself after an error
 	Crashed      Kind = "crashed" // found at the next start
+	Paused       Kind = "paused"  // the process did not run
 	Elected      Kind = "elected"
 	Handover     Kind = "handover"
 	LeaderSeen   Kind = "leader-seen" // stands in for Elected if the winner's record is not available
@@ -37,8 +38,10 @@ const (
 	Upgraded     Kind = "upgraded"
 	Backup       Kind = "backup"
 	Operation    Kind = "operation" // an administrator's call
+	Access       Kind = "access"    // an administrator's call that can lock clients out
 	Throttled    Kind = "throttled"
 	Refused      Kind = "refused"
+	Errors       Kind = "errors"
 	Load         Kind = "load"
 	Slow         Kind = "slow"
 	Growth       Kind = "growth"

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"math"
+	"slices"
 
 	"holdfast/internal/lib/invariant"
 	"holdfast/internal/state/command"
@@ -53,6 +54,9 @@ func (p *Pending) execute(c *command.Command) error {
 		reply := Reply{Origin: c.Origin, Revision: w.Revision(), Body: r.body, Err: refused}
 		keys, bytes := w.Live()
 		reply.AddedKeys, reply.AddedBytes = keys-keysBefore, bytes-bytesBefore
+		if events := w.Changes().Events; c.Kind == command.KindLeaseRevoke && len(events) > eventsBefore {
+			reply.Revoked = spanOf(events[eventsBefore].Row.Key(), events[len(events)-1].Row.Key())
+		}
 		reply.Took = p.stopwatch(c.Kind) - began
 		if refused == nil {
 			reply.Err = r.responseErr
@@ -298,3 +302,11 @@ func (r *executor) dropResponse(err error) {
 // noLimit turns off the limit on the number of operations in Txn.Check. Only the proposer applies
 // that limit, from its own setting.
 const noLimit = math.MaxInt
+
+// spanOf returns the keys from first to last, including both. It copies them, because a reply outlives its batch.
+func spanOf(first, last []byte) *command.Interval {
+	if slices.Equal(first, last) {
+		return &command.Interval{Shape: command.Point, Start: slices.Clone(first)}
+	}
+	return &command.Interval{Shape: command.Span, Start: slices.Clone(first), End: slices.Concat(last, []byte{0})}
+}

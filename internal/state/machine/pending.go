@@ -52,6 +52,8 @@ type Reply struct {
 	Gaps []Gap
 	// By how much the command has changed the number and the size of the live keys.
 	AddedKeys, AddedBytes int64
+	// Revoked spans the keys that a LeaseRevoke has deleted, which its request does not name. It may be nil.
+	Revoked *command.Interval
 	// Took is the time that a transaction or a deletion took by Local.Stopwatch. It is 0 for other commands.
 	Took int64
 

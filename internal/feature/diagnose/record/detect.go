@@ -3,6 +3,7 @@ package record
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -14,7 +15,7 @@ import (
 // detector reports the periods that stand out, so that the events say where to look. It has two rules: burst for
 // amounts in a period, and rise for levels. No decision of the member depends on it.
 type detector struct {
-	deleted, expired, refused, calls, bytes, latency burst
+	deleted, expired, refused, failed, calls, bytes, latency burst
 
 	watches, live rise
 	writers       []*row // that have added bytes since live's mark
@@ -25,6 +26,7 @@ const (
 	minDeleted     = 500
 	minExpired     = 100
 	minRefused     = 10
+	minFailed      = 20
 	minCalls       = 10_000
 	minBytes       = 20e6
 	minLatency     = 0.5 // seconds
@@ -65,7 +67,7 @@ func (r *rise) observe(level, least int64) (from rise, risen bool) {
 }
 
 // inspect reports what stands out in a period of a member.
-func (d *detector) inspect(member string, p *holdfastpb.Period, sink event.Sink) {
+func (d *detector) inspect(member string, p *holdfastpb.Period, failed failures, sink event.Sink) {
 	var clients, expiries []*row
 	for _, r := range p.Clients {
 		if r.Method == leaseExpiry {
@@ -94,6 +96,11 @@ func (d *detector) inspect(member string, p *holdfastpb.Period, sink event.Sink)
 		sink.Report(event.Refused, "%s refused %.0f calls within %.0f s at a limit of space, memory or size%s",
 			member, refused, seconds, blame(clients, byRefused))
 	}
+	if count, reason := failed.summary(); d.failed.begins(count, minFailed) {
+		failing := slices.DeleteFunc(slices.Clone(clients), func(r *row) bool { return r.Refused > 0 })
+		sink.Report(event.Errors, "%.0f calls failed on %s within %.0f s%s; the most frequent error was %q",
+			count, member, seconds, blame(failing, byErrors), reason)
+	}
 	calls, bytes := float64(byCalls.total(clients)), float64(byBytes.total(clients))
 	manyCalls, manyBytes := d.calls.begins(calls, minCalls), d.bytes.begins(bytes, minBytes)
 	if by := byCalls; manyCalls || manyBytes {
@@ -110,12 +117,23 @@ func (d *detector) inspect(member string, p *holdfastpb.Period, sink event.Sink)
 		sink.Report(event.Watches, "the watches on %s grew from %d to %d within %v%s",
 			member, from.mark, p.Point.Watchers, time.Since(from.at).Round(time.Second), blame(clients, byWatches))
 	}
-	d.inspectGrowth(p, clients, sink)
+	d.inspectGrowth(member, p, clients, sink)
+}
+
+// summary returns the number of failures, and their most frequent reason.
+func (f failures) summary() (count float64, mostFrequent string) {
+	for _, reason := range slices.Sorted(maps.Keys(f)) {
+		count += f[reason]
+		if f[reason] > f[mostFrequent] {
+			mostFrequent = reason
+		}
+	}
+	return count, mostFrequent
 }
 
 // inspectGrowth reports a rise of the live data. All members see it, but each knows only its own clients. So only
-// those report it whose clients have added a tenth of it.
-func (d *detector) inspectGrowth(p *holdfastpb.Period, clients []*row, sink event.Sink) {
+// those report it whose clients have added a tenth of it, and each blames its clients only for their part.
+func (d *detector) inspectGrowth(member string, p *holdfastpb.Period, clients []*row, sink event.Sink) {
 	live := p.Point.Live
 	if d.live.at.IsZero() { // the first period may already have a part of a rise
 		d.live = rise{max(live-int64(byAdded.total(clients)), 0), time.UnixMilli(p.Start)}
@@ -125,9 +143,10 @@ func (d *detector) inspectGrowth(p *holdfastpb.Period, clients []*row, sink even
 		d.writers = fold(append(d.writers, writers...), []measure{byAdded}, storedShare)
 	}
 	from, risen := d.live.observe(live, minLiveRise)
-	if risen && byAdded.total(d.writers) >= float32(live-from.mark)/10 {
-		sink.Report(event.Growth, "the live data grew from %s to %s within %v%s",
-			shell.Size(from.mark), shell.Size(live), time.Since(from.at).Round(time.Second), blame(d.writers, byAdded))
+	if added := int64(byAdded.total(d.writers)); risen && added >= (live-from.mark)/10 {
+		sink.Report(event.Growth, "the live data grew from %s to %s within %v; clients of %s added %s%s",
+			shell.Size(from.mark), shell.Size(live), time.Since(from.at).Round(time.Second),
+			member, shell.Size(added), blame(d.writers, byAdded))
 	}
 	if d.live.mark == live {
 		d.writers = nil
@@ -139,9 +158,9 @@ func describeLatency(p *holdfastpb.Point, clients []*row) string {
 	calls := max(p.ReadP99, p.WriteP99)
 	switch {
 	case p.SyncP99 >= max(calls/2, p.PeerP99):
-		return fmt.Sprintf("its disk took %.1f s to sync the log (p99)", p.SyncP99)
+		return fmt.Sprintf("its disk took up to %.1f s to sync the log (p99)", p.SyncP99)
 	case p.PeerP99 >= calls/2:
-		return fmt.Sprintf("round trips to a peer took %.1f s (p99)", p.PeerP99)
+		return fmt.Sprintf("round trips to a peer took up to %.1f s (p99)", p.PeerP99)
 	}
 	kind := "reads"
 	if p.WriteP99 > p.ReadP99 {

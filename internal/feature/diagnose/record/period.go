@@ -22,10 +22,10 @@ const (
 
 // AddPeriod records a period that has just ended, with the calls in r.Calls. It takes ownership of p.
 func (r *Record) AddPeriod(p *holdfastpb.Period) {
-	r.Calls.moveTo(p)
+	failures := r.Calls.moveTo(p)
 	r.periods.Lock()
 	defer r.periods.Unlock()
-	r.periods.detector.inspect(r.name, p, r.Report)
+	r.periods.detector.inspect(r.name, p, failures, r.Report)
 	shrink(p, r.periodBytes())
 	r.add(r.recent, p.Point.Time, p)
 	if m := r.periods.minute; m != nil && roundUp(m.Point.Time, minuteMillis) != roundUp(p.Point.Time, minuteMillis) {

@@ -19,9 +19,10 @@ type Sampler struct {
 	slowest atomic.Int64 // the duration of mu.slowest
 	mu      struct {
 		sync.Mutex
-		rows    []*holdfastpb.ClientLoad
-		kept    int // since the last Tick or the last raise of the threshold
-		slowest *holdfastpb.SlowCall
+		rows     []*holdfastpb.ClientLoad
+		kept     int // since the last Tick or the last raise of the threshold
+		slowest  *holdfastpb.SlowCall
+		failures failures
 	}
 }
 
@@ -62,6 +63,20 @@ func (s *Sampler) Add(row *holdfastpb.ClientLoad, weight float32) {
 		s.mu.kept = 0
 		s.shift.Store(min(s.shift.Load()+1, 40))
 	}
+}
+
+// failures counts failed calls by their reason, without those that a limit has refused.
+type failures map[string]float64
+
+// AddFailure counts why a call has failed that was passed to Add. The reason must be one of a fixed set of texts, so
+// that it quotes no request (R4) and the counts stay few.
+func (s *Sampler) AddFailure(reason string, weight float32) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.mu.failures == nil {
+		s.mu.failures = failures{}
+	}
+	s.mu.failures[reason] += float64(weight)
 }
 
 // Prepare multiplies the measures of a row by weight, and replaces its texts and key by copies of a limited size.
@@ -120,14 +135,16 @@ func (s *Sampler) AddExpiries(p *machine.Pending) {
 	}
 }
 
-// moveTo ends the period, and adds its calls to p.
-func (s *Sampler) moveTo(p *holdfastpb.Period) {
+// moveTo ends the period, adds its calls to p, and returns why calls have failed.
+func (s *Sampler) moveTo(p *holdfastpb.Period) failures {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	p.Clients = append(p.Clients, s.mu.rows...)
 	if s.mu.slowest != nil {
 		p.Slowest = append(p.Slowest, s.mu.slowest)
 	}
-	s.mu.rows, s.mu.slowest = nil, nil
+	failed := s.mu.failures
+	s.mu.rows, s.mu.slowest, s.mu.failures = nil, nil, nil
 	s.slowest.Store(0)
+	return failed
 }

@@ -22,10 +22,10 @@ const noticeMillis = 45_000
 // keys, or may do so in the text of an error.
 var incidents = map[event.Kind]bool{
 	event.Crashed: false, event.Unhealthy: false, event.LinkLost: false, event.AlarmRaised: false,
-	event.RecordsLost: false,
+	event.RecordsLost: false, event.Paused: false,
 
 	event.Failed: true, event.Quarantined: true, event.Throttled: true, event.Refused: true, event.Slow: true,
-	event.Deletions: true, event.Expiries: true,
+	event.Deletions: true, event.Expiries: true, event.Errors: true,
 }
 
 // NamesClients reports whether an incident may name users, addresses or keys.
