@@ -71,7 +71,7 @@ func (c corner) run(t *testing.T, seed uint64) {
 			w.wrong("the new cluster does not become ready: %s", w.describeHosts())
 			return
 		}
-		c.tell(s)
+		s.play(c.tell)
 		skip = s.skip
 		if len(w.problem) == 0 {
 			w.finish(nil, s.load)
@@ -87,6 +87,17 @@ func (c corner) run(t *testing.T, seed uint64) {
 		}
 	}
 	t.Logf("%v of the world's time, %d operations, counts %v", r.Took, len(r.History.Operations), r.Counts)
+}
+
+// play runs a script. After a problem, the script may find no leader or no response and panic. That must not hide the
+// problem.
+func (s *story) play(script func(*story)) {
+	defer func() {
+		if len(s.problem) > 0 {
+			_ = recover()
+		}
+	}()
+	script(s)
 }
 
 // must records a problem if a condition that the script needs does not come true in time.
