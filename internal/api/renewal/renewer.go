@@ -2,7 +2,6 @@ package renewal
 
 import (
 	"context"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -146,8 +145,9 @@ func (r *Renewer) proposeQueued() {
 			return
 		}
 		var round []*batch
-		for requests := range slices.Chunk(queued, maxLeases) {
-			round = append(round, r.propose(requests))
+		for len(queued) > 0 {
+			n := batchLength(queued, maxLeases)
+			round, queued = append(round, r.propose(queued[:n])), queued[n:]
 		}
 		timer.Reset(batchWait)
 		select {
@@ -163,13 +163,34 @@ func (r *Renewer) proposeQueued() {
 	}
 }
 
+// batchLength returns how many of the first requests renew at most so many leases. Consecutive keep-alives of one lease
+// count as one renewal, so that a client that sends them without pause does not delay the others.
+func batchLength(requests []request, leases int) int {
+	for i := range requests {
+		if startsNewLease(requests, i) {
+			if leases == 0 {
+				return i
+			}
+			leases--
+		}
+	}
+	return len(requests)
+}
+
+// startsNewLease reports whether a request is for another lease than the one before it.
+func startsNewLease(requests []request, i int) bool {
+	return i == 0 || requests[i].id != requests[i-1].id
+}
+
 // propose proposes one command for the requests.
 func (r *Renewer) propose(requests []request) *batch {
 	b := &batch{r: r, requests: requests, began: time.Now(), done: make(chan struct{})}
 	b.leases.AuthRevision = r.node.Auth().Snapshot().Stamp()
-	b.leases.IDs = make([]ident.LeaseID, len(requests))
-	for i, q := range requests {
-		b.leases.IDs[i] = q.id
+	b.leases.IDs = make([]ident.LeaseID, 0, min(len(requests), maxLeases))
+	for i := range requests {
+		if startsNewLease(requests, i) {
+			b.leases.IDs = append(b.leases.IDs, requests[i].id)
+		}
 	}
 	r.node.ProposeAsync(b, b.leases.command())
 	return b

@@ -66,13 +66,16 @@ func (r *Renewer) answer(b *batch) {
 	failure, took := rpcerror.Outcome(b.reply, b.err), time.Since(b.began)
 	mayRetry := failure == nil || r.worthWaiting(b.err)
 	var again, late []request
-	ttls := b.reply.Body
+	ttls, ttl := b.reply.Body, uint64(0)
 
 	// The lock keeps an interim response from following the final one.
 	r.mu.Lock()
-	for _, q := range b.requests {
-		ttl, n := binary.Uvarint(ttls)
-		ttls = ttls[max(n, 0):]
+	for i, q := range b.requests {
+		if startsNewLease(b.requests, i) {
+			var n int
+			ttl, n = binary.Uvarint(ttls)
+			ttls = ttls[max(n, 0):]
+		}
 		noResult := failure != nil || ttl == machine.Undecided
 		switch {
 		case q.stream == nil:

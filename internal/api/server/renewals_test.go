@@ -64,7 +64,7 @@ func testKeepAlivesAreHeldUp(t *testing.T) {
 	}
 }
 
-// Keep-alives that arrive during a command share the next one, and each is answered, even if it repeats a lease.
+// Consecutive keep-alives of one lease are one renewal, and each is answered.
 func TestRepeatedKeepAlives(t *testing.T) { memnet.Virtual(t, testRepeatedKeepAlives) }
 
 func testRepeatedKeepAlives(t *testing.T) {
@@ -91,7 +91,7 @@ func testRepeatedKeepAlives(t *testing.T) {
 	if len(responses) != len(ids) {
 		t.Fatalf("%d of %d are answered", len(responses), len(ids))
 	}
-	if len(renewed) != 2 || !bytes.Equal(renewed[1], []byte{10, 10, 20, 20, 20, 10, 30}) {
+	if len(renewed) != 2 || !bytes.Equal(renewed[1], []byte{10, 20, 10, 30}) {
 		t.Errorf("renewed are %v", renewed)
 	}
 	for i, r := range responses {
