@@ -34,3 +34,15 @@ func TestGrowingPrefix(t *testing.T) {
 	f.checkGrowth(r)
 	expect(t, r.findings, "growing-prefix", "Space is short, and /leak/ has recently grown most: by about 30 MB.")
 }
+
+// A leak also makes a cluster slow. The warnings about that must not push the forecast off the screen of "status".
+func TestForecastIsTheFirstWarning(t *testing.T) {
+	t.Parallel()
+	r := &findingList{}
+	for _, id := range []string{"election-too-short", "slow-apply", "many-leases", "quota-filling"} {
+		r.findings = append(r.findings, Finding{ID: id, Severity: Warning})
+	}
+	if first := r.sorted()[0].ID; first != "quota-filling" {
+		t.Errorf("the first warning is %s", first)
+	}
+}

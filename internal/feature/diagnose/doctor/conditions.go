@@ -29,6 +29,13 @@ var clusterConditions = []Condition{
 		"Check that it runs and that its log shows no errors, that the address is right, and that no firewall blocks it."},
 	{"link-cut", Error, "The link between {name} and {others} does not work.",
 		"Check the network and the firewalls between the machines, in both directions, at the ports of their peer URLs. If small packets pass, check the MTU. Then check again: \"holdfast status\"."},
+	// "status" shows only the first few warnings. These come first, because they announce an outage.
+	{"disk-filling", Warning, "At its current rate, the disk of {endpoint} is full in about {time}.",
+		"Stop the application or the other program that fills it, compact the history, or enlarge the disk."},
+	{"quota-filling", Warning, "At its current rate, the member at {endpoint} reaches its quota in about {time}.",
+		"Stop the application that adds the keys and delete them, or raise --quota-backend-bytes."},
+	{"growing-prefix", Warning, "Space is short, and {prefix} has recently grown most: by about {size}.",
+		"Check the application that writes there. \"holdfast du\" shows what takes the space."},
 	{"terms-differ", Warning, "The members are in different terms: {terms}.",
 		"An election is under way, or a member is cut off from the others: check that every member reaches the peer URLs of all others."},
 	{"versions-differ", Warning, "The members run different versions: {versions}.",
@@ -108,12 +115,6 @@ var memberConditions = []Condition{
 	{"peer-detour", Warning, "The member at {endpoint} cannot connect to member {peer} at {urls}; it talks to it over connections that member {peer} opens.",
 		"After a restart with a new address, wait a minute for DNS caches. " +
 			"Otherwise correct the address, as \"holdfast member update --help\" says, or open the firewall for it. If two members are both unreachable, they cannot talk to each other."},
-	{"disk-filling", Warning, "At its current rate, the disk of {endpoint} is full in about {time}.",
-		"Stop the application or the other program that fills it, compact the history, or enlarge the disk."},
-	{"quota-filling", Warning, "At its current rate, the member at {endpoint} reaches its quota in about {time}.",
-		"Stop the application that adds the keys and delete them, or raise --quota-backend-bytes."},
-	{"growing-prefix", Warning, "Space is short, and {prefix} has recently grown most: by about {size}.",
-		"Check the application that writes there. \"holdfast du\" shows what takes the space."},
 	{"history-fills-disk", Warning, "History is filling the disk of {endpoint}: it takes {history}, {free} are free, and there is no auto-compaction.",
 		"Set --auto-compaction-retention=1h on every member, unless kube-apiserver compacts this cluster. " +
 			"To discard the history now: \"holdfast compaction {revision}\"."},

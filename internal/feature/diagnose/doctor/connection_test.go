@@ -265,12 +265,19 @@ func TestAdviceFitsTheCause(t *testing.T) {
 	const disk = "\nholdfast_setting{name=\"min-free-bytes\"} 2e8\nholdfast_disk_free_bytes "
 	for metrics, want := range map[string]string{
 		"holdfast_live_bytes 4.2e9" + disk + "9e9": "less than 3.5 GB, or raise --quota-backend-bytes above 4.8 GB",
+		"holdfast_live_bytes 9.1e9" + disk + "9e9": "above 11 GB", // 10.4 GB are needed
 		"holdfast_live_bytes 3.3e9" + disk + "1e8": "Free space on the member's disk",
 		"holdfast_live_bytes 1e9" + disk + "9e9":   "has space now", // no reason to discard the history
 	} {
 		if v := summary(1, metrics, noSpace).Verdict; v.Next != "" || !strings.Contains(fmt.Sprint(v.Steps), want) {
 			t.Errorf("for %q: %+v", metrics, v)
 		}
+	}
+	ofNobody := func(o *holdfastpb.OverviewResponse) {
+		o.Alarms = append(o.Alarms, &holdfastpb.OverviewAlarm{Type: int32(pb.AlarmType_NOSPACE)})
+	}
+	if v := summary(1, "", ofNobody).Verdict; !strings.Contains(fmt.Sprint(v.Steps), "holdfast alarm disarm") {
+		t.Errorf("for an alarm of no member: %+v", v)
 	}
 	unchanged := func(*holdfastpb.OverviewResponse) {}
 	for bytes, want := range map[string]bool{"5e9": true, "5e5": false} {

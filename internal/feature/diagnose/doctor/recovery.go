@@ -62,6 +62,8 @@ const (
 	adviceQuota       = "The keys and values take {live}, and the quota is {quota}. " +
 		"Delete keys until they take less than {target}, " +
 		"or raise --quota-backend-bytes above {needed} on every member." + adviceAlarmClears
+	adviceDisarm = "No member has this ID, so freeing space does not clear the alarm. " +
+		"Unless somebody has raised it to stop writes, clear it: \"holdfast alarm disarm\"."
 	adviceHasSpace = "The member has space now, so the alarm clears itself within a minute."
 	adviceHistory  = "The keys and values take {live}; the rest of the store is history. Discard it up to the current revision: " +
 		"\"holdfast compaction {revision}\"." + adviceAlarmClears + " If it stays, enlarge the disk."
@@ -254,7 +256,10 @@ func (f *facts) addNoSpace(r *findingList, id uint64) {
 		missing := reserve*9/8 - free
 		if target := quota / 8 * 7; quota > 0 && live > target {
 			advice = adviceQuota
-			pairs = append(pairs, "target", shell.Size(target), "needed", shell.Size(live/7*8))
+			// Each figure is rounded to its safe side, so that an operator who just meets it ends the alarm.
+			below, _ := roundFigures(target)
+			_, above := roundFigures((live + 6) / 7 * 8)
+			pairs = append(pairs, "target", shell.Size(below), "needed", shell.Size(above))
 		} else if why := fmt.Sprint(m.status.Errors); strings.Contains(why, "inodes") || strings.Contains(why, "--wal-dir") { // see node.NoSpaceReason
 			advice = adviceNoFiles
 		} else if free > 4*reserve { // with less, a shortage returns whenever the log grows
@@ -265,8 +270,19 @@ func (f *facts) addNoSpace(r *findingList, id uint64) {
 				advice += adviceRetention
 			}
 		}
+	} else if len(f.members) > 0 && f.member(id) == nil {
+		advice = adviceDisarm
 	}
 	r.addAdvised("alarm-no-space", advice, pairs...)
+}
+
+// roundFigures rounds n down and up to two significant digits, which shell.Size prints exactly.
+func roundFigures(n int64) (down, up int64) {
+	unit := int64(1)
+	for n/unit >= 100 {
+		unit *= 10
+	}
+	return n / unit * unit, (n + unit - 1) / unit * unit
 }
 
 // peerCertificateExpired reports whether a member has reported an expired certificate for its peers.
