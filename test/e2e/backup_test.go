@@ -295,6 +295,38 @@ func TestRestoredIdentityIntegration(t *testing.T) {
 	}
 }
 
+// --keep must not remove the only intact backups. A damaged header is no sign of a second cluster.
+func TestBackupBesideDamagedFiles(t *testing.T) {
+	t.Parallel()
+	b := &backedUp{t: t, server: servertest.Start(t), dir: t.TempDir()}
+	damage := func(name string, offset int) {
+		path := filepath.Join(b.dir, name)
+		content, err := os.ReadFile(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		content[offset] ^= 0xff
+		if err := os.WriteFile(path, content, 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	const inHeader, inFirstBlock = 20, 200
+	b.save("000001-full.backup")
+	b.save("000002-full.backup", "--full")
+	b.save("000003-changes.backup")
+	damage("000002-full.backup", inFirstBlock)
+	b.run(1, "repeat the command with --full", "backup", b.dir, "--keep=1", "--endpoints", b.server.Endpoint())
+	b.save("Removed 000001-full.backup, ", "--keep=1", "--full")
+
+	b.save("000006-full.backup", "--full")
+	damage("000005-full.backup", inHeader)
+	b.run(1, "unknown", "backup", "list", b.dir)
+	r := servertest.Run(t, "", "restore", b.dir, "--data-dir", filepath.Join(t.TempDir(), "restored"))
+	if r.Code != 0 || strings.Contains(r.Stderr, "several clusters") {
+		t.Errorf("restore exits with %d and says %s", r.Code, r.Stderr)
+	}
+}
+
 // Two clusters with one id take turns in a directory. --keep removes only a cluster's own backups, also when the cluster
 // has forgotten their marks, and prints the command that removes the others.
 func TestBackupsOfTwoClustersIntegration(t *testing.T) {

@@ -197,6 +197,9 @@ func (t *tool) printBackups(cmd *cobra.Command, dir string, l *backupList) error
 }
 
 func (f backupFile) columns() []string {
+	if f.Time.IsZero() { // its header cannot be read
+		return []string{f.Name, "unknown", "unknown", shell.Size(f.Size), f.state}
+	}
 	return []string{f.Name, timetext.Point(f.Time), f.revisions, shell.Size(f.Size), f.state}
 }
 

@@ -272,6 +272,9 @@ func (o *backupOptions) prune(ctx context.Context, cmd *cobra.Command, dir *back
 		cmdline.Warn(cmd, "--keep leaves the backups of another cluster, or from before a restore. When nobody needs them, remove them with: rm -- %s", strings.Join(left, " "))
 	}
 	removed, locked, err := dir.Prune(ctx, o.keep, foreign)
+	if errors.Is(err, backup.ErrDamaged) {
+		err = fmt.Errorf("%w; the new backup needs that file, so repeat the command with --full", err)
+	}
 	if len(locked) > 0 {
 		cmdline.Warn(cmd, "--keep has left %s and the changes after them, because they need a key that is not given. Remove them yourself when nobody needs them.", strings.Join(locked, ", "))
 	}

@@ -218,16 +218,31 @@ func (d *Dir) restorable(chain Chain) bool {
 	return len(chain.Usable()) > 0
 }
 
+// verify reads the usable files of a chain completely, and returns why one of them cannot be restored.
+func (d *Dir) verify(ctx context.Context, chain Chain) error {
+	for _, f := range chain.Usable() {
+		if err := f.Unlock(ctx, d.ring); err != nil {
+			return fmt.Errorf("%s: %w", f.Name, err)
+		}
+		if err := f.EachRecord(d.fs, d.path, func(_, _ []byte) error { return ctx.Err() }); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // Prune deletes the chains (a full backup with its incremental ones) before the last n that can be restored, and returns the
 // deleted names. It spares what a user has compressed: such copies, and a whole chain if one of its files exists only compressed.
 // A chain that the given keys do not open neither counts nor goes, because the keys may be the wrong ones; locked names the first
 // file of each old chain that stays for that reason. Nor does a chain count or go for which foreign is true.
+// If the newest chain that counts is damaged, Prune deletes nothing and returns ErrDamaged.
 func (d *Dir) Prune(ctx context.Context, n int, foreign func(Chain) bool) (removed, locked []string, err error) {
 	d.ReadAll()
 	firstKept := len(d.chains)
-	for restorable := 0; firstKept > 0 && restorable < n; firstKept-- {
+	var kept []Chain // those that count, newest first
+	for ; firstKept > 0 && len(kept) < n; firstKept-- {
 		if chain := d.chains[firstKept-1]; !foreign(chain) && !chain.locked(ctx, d.ring) && d.restorable(chain) {
-			restorable++
+			kept = append(kept, chain)
 		}
 	}
 	var spared []Chain
@@ -239,6 +254,13 @@ func (d *Dir) Prune(ctx context.Context, n int, foreign func(Chain) bool) (remov
 		if chain.locked(ctx, d.ring) {
 			spared, locked = append(spared, chain), append(locked, chain[0].Name)
 			continue
+		}
+		if len(removed) == 0 && len(kept) > 0 {
+			// Only the ends of the kept files were checked so far, so the old chains may be the only intact ones.
+			// Most runs have nothing to delete, and do not pay for this read.
+			if err := d.verify(ctx, kept[0]); err != nil {
+				return nil, locked, fmt.Errorf("no old backup was removed: %w", err)
+			}
 		}
 		for i := len(chain) - 1; i >= 0; i-- { // last first, so that what remains is still a chain
 			name := uncompressedName(chain[i].Name)

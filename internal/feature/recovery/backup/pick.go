@@ -123,6 +123,8 @@ func AtTime(chains []Chain, at time.Time) (Chain, error) {
 // OfSeveralClusters reports whether a chain is known to be of another cluster than the last one. A cluster that was
 // restored, or started with an empty data directory, counts as another.
 func OfSeveralClusters(chains []Chain) bool {
+	// A header that cannot be read is zero, and says nothing about the cluster.
+	chains = slices.DeleteFunc(slices.Clone(chains), func(c Chain) bool { return c[0].Number == 0 })
 	return slices.ContainsFunc(chains, func(c Chain) bool {
 		a, b := c[0], chains[len(chains)-1][0]
 		return a.Cluster != b.Cluster || b.BackupID&command.BackupTag == command.BackupBegun && !command.SameSeries(a.BackupID, b.BackupID)
