@@ -184,6 +184,10 @@ func (h *healthChecks) read(ctx context.Context, serializable bool) error {
 		return err
 	}
 	if !serializable {
+		// A member that has diverged never gets a leader, so the probe would time out without learning why.
+		if h.s.node.Corrupt() && h.s.node.Status().Leader == 0 {
+			return plainStatusError(rpctypes.ErrGRPCCorrupt)
+		}
 		// Cancel the wait for the read index as soon as the member becomes unhealthy.
 		go func() {
 			defer cancel()
