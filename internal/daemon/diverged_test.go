@@ -73,8 +73,12 @@ func memberAheadOfLeader(t *testing.T, f fork) {
 		if r, err := atNewest.Get(ctx, "key"); !errors.Is(err, rpctypes.ErrCorrupt) {
 			t.Fatalf("a read returns %v, %v", r, err)
 		}
+		asked := time.Now()
 		if code, _ := membertest.Get(t, "http://"+newest.ClientAddress+"/readyz"); code == http.StatusOK {
 			t.Error("/readyz passes")
+		}
+		if took := time.Since(asked); took >= time.Second { // the default timeout of a probe in Kubernetes
+			t.Errorf("/readyz took %v", took)
 		}
 	}
 	// A member that misses the divergence exchanges messages with its leader without end. Virtual time must pass
@@ -100,7 +104,8 @@ func memberAheadOfLeader(t *testing.T, f fork) {
 	if verdict.Finding != "diverged" || !strings.Contains(verdict.Sentence, newest.Name) {
 		t.Errorf("the verdict is %+v", verdict)
 	}
-	if incidents := fmt.Sprint(doctor.Summarize(overview, nil).Incidents); !strings.Contains(incidents, "quarantine") {
+	incidents := fmt.Sprint(doctor.Summarize(overview, nil).Incidents)
+	if !strings.Contains(incidents, "has diverged") || strings.Contains(incidents, "quarantine") {
 		t.Errorf("the incidents are %s", incidents)
 	}
 

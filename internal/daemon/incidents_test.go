@@ -190,6 +190,23 @@ func (n *night) revokeLease() {
 	n.must(client.Revoke(n.T.Context(), lease.ID))
 }
 
+// failOtherwise causes routine errors, which are no incident, and others, which must not hide those of lockOut.
+func (n *night) failOtherwise() {
+	client, who := n.connect("root", n.Members[1])
+	ctx := n.T.Context()
+	n.must(client.Compact(ctx, 2))
+	n.expect(10, `calls failed on m2`) // only once
+	n.expect(10, `calls failed on m2 .* Range of /future by .*%s; .*future revision`, who)
+	for range 30 {
+		_, compacted := client.Get(ctx, "/past", clientv3.WithRev(1))
+		_, ended := client.Revoke(ctx, 5)
+		_, future := client.Get(ctx, "/future", clientv3.WithRev(1<<40))
+		if compacted == nil || ended == nil || future == nil {
+			n.T.Fatal("want three errors:", compacted, ended, future)
+		}
+	}
+}
+
 // lockOut changes the password of a client, which goes on trying the old one.
 func (n *night) lockOut() {
 	root, admin := n.connect("root", n.Members[0])
@@ -260,7 +277,7 @@ func TestIncidents(t *testing.T) { membertest.Virtual(t, testIncidents) }
 func testIncidents(t *testing.T) {
 	n := beginNight(t)
 	for _, stage := range []func(){n.stallDisk, n.cutLink, n.crash, n.leakKeys, n.floodWithLists, n.deleteKeys,
-		n.revokeLease, n.lockOut, n.exceedLimit, n.leakWatches, n.expireLeases, n.operate} {
+		n.revokeLease, n.failOtherwise, n.lockOut, n.exceedLimit, n.leakWatches, n.expireLeases, n.operate} {
 		stage()
 		n.nextPeriod()
 	}
@@ -297,6 +314,9 @@ func (n *night) checkStory(browse holdfastpb.BrowseClient) {
 	}
 	if len(story.Gaps) > 0 || strings.Count(story.String(), "was killed") != 1 {
 		t.Errorf("want one crash and no gap: %v", story.Gaps)
+	}
+	if strings.Contains(story.String(), `"restored"`) {
+		t.Error("a start counts as a restore")
 	}
 	for _, want := range n.expected {
 		found, pattern := 0, regexp.MustCompile(want.pattern)
@@ -345,6 +365,11 @@ func (n *night) checkPermissions(root *clientv3.Client) {
 		n.must(nil, err)
 		if sees := len(overview.Incidents.GetEvents()) > 0; sees != (client == root) {
 			t.Errorf("the overview of %s has the incidents %v", client.Username, overview.Incidents)
+		}
+		for _, kind := range []string{`"crashed"`, `"errors"`, `"deletions"`} {
+			if client == root && strings.Count(overview.Incidents.String(), kind) != 1 {
+				t.Errorf("want one incident of the kind %s: %v", kind, overview.Incidents)
+			}
 		}
 	}
 }

@@ -82,6 +82,7 @@ func restoreBesideMajority(c *listedCluster, a, b, third *membertest.Member) {
 		time.Sleep(time.Second)
 		c.Start(b, third, a)
 		c.voters(c.Members...)
+		mustHaveEvent(c.Cluster, c.Client(b), "the cluster began with restored or imported data")
 		if a.Logs.FilterMessageSnippet("holdfast member update").Len() > 0 {
 			c.T.Error("the restored member advises to update its peer URL")
 		}

@@ -49,7 +49,8 @@ func (m *Member) recordExpiries(p *machine.Pending) {
 // caught up, so that replayed entries do not count as news.
 func (m *Member) recordChanges() {
 	last := m.recordedState()
-	last.Quarantine = "" // a divergence or a damaged store shows during the start, and is news all the same
+	// A divergence or a damaged store shows during the start, and is news all the same.
+	last.Quarantine, last.Divergence = "", ""
 	compare := func() {
 		now := m.recordedState()
 		now.ReportChanges(last, m.record.Report)
@@ -64,5 +65,6 @@ func (m *Member) recordChanges() {
 
 func (m *Member) recordedState() record.State {
 	return record.State{Self: m.node.MemberID(), Members: m.node.Replica.Machine().Members(), Alarms: m.node.Alarms(),
-		Version: m.node.Applied().MachineVersion, Quarantine: m.core.Guard().Quarantine()}
+		Version: m.node.Applied().MachineVersion, Quarantine: m.core.Guard().Quarantine(),
+		Divergence: m.core.Guard().Divergence()}
 }

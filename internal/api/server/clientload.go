@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"net/netip"
+	"slices"
 	"strings"
 	"time"
 
@@ -40,9 +41,12 @@ func (s *Server) sampleCall(ctx context.Context, m *method, c *finishedCall, too
 	case c.err == nil:
 	case metLimit(c.err):
 		row.Errors, row.Refused = 1, 1
+	case isRoutine(m, c.err):
+		row.Errors = 1
 	default:
 		row.Errors = 1
-		s.o.Record.Calls.AddFailure(reasonOf(c.err), weight)
+		s.o.Record.Calls.AddFailure(row, weight, reasonOf(c.err))
+		return
 	}
 	s.o.Record.Calls.Add(row, weight)
 }
@@ -51,6 +55,23 @@ func (s *Server) sampleCall(ctx context.Context, m *method, c *finishedCall, too
 func metLimit(err error) bool {
 	return status.Code(err) == codes.ResourceExhausted ||
 		errors.Is(err, rpctypes.ErrGRPCRequestTooLarge) || errors.Is(err, rpctypes.ErrGRPCTooManyOps)
+}
+
+// routineErrors tell a correct client to read again, to log in again or not at all, or that its lease has ended.
+var routineErrors = []error{
+	rpctypes.ErrGRPCCompacted, rpctypes.ErrGRPCLeaseNotFound,
+	rpctypes.ErrGRPCInvalidAuthToken, rpctypes.ErrGRPCAuthOldRevision, rpctypes.ErrGRPCAuthNotEnabled,
+}
+
+// isRoutine reports whether correct clients of a healthy cluster get this error, so that it is no incident.
+func isRoutine(m *method, err error) bool {
+	switch {
+	case status.Code(err) == codes.Canceled, errors.Is(err, context.Canceled):
+		return true
+	case status.Code(err) == codes.DeadlineExceeded, errors.Is(err, context.DeadlineExceeded):
+		return m.waits // another client holds the lock
+	}
+	return slices.ContainsFunc(routineErrors, func(routine error) bool { return errors.Is(err, routine) })
 }
 
 // reasonOf returns the text of one of etcd's errors. Any other text may quote the request, so its code stands for it.

@@ -34,9 +34,6 @@ func (o *overviewServer) Get(ctx context.Context, r *holdfastpb.OverviewRequest)
 	return o.overview(ctx, notRoot == nil)
 }
 
-// overviewIncidents is how many incidents an overview has at most.
-const overviewIncidents = 20
-
 // overview returns the overview. The members are asked for their incidents at the same time as for their reports, so
 // that a silent one delays the response only once.
 func (o *overviewServer) overview(ctx context.Context, withIncidents bool) (*holdfastpb.OverviewResponse, error) {
@@ -48,8 +45,11 @@ func (o *overviewServer) overview(ctx context.Context, withIncidents bool) (*hol
 	if withIncidents {
 		asked.Go(func() {
 			since := time.Now().Add(-24 * time.Hour).UnixMilli()
-			q := &holdfastpb.EventsRequest{Since: since, Limit: overviewIncidents, Incidents: true}
+			q := &holdfastpb.EventsRequest{Since: since, Limit: record.MaxEvents, Incidents: true}
 			incidents, _ = o.s.story(ctx, q) // the present state is of use without them
+			if incidents != nil {
+				incidents.Events = record.NewestOfEachKind(incidents.Events)
+			}
 		})
 	}
 	response, err := o.s.o.Overview(ctx)

@@ -122,15 +122,23 @@ func statusScreen(cmd *cobra.Command, s *doctor.Summary) string {
 }
 
 // shownIncidents is how many incidents the screen lists.
-const shownIncidents = 3
+const shownIncidents = 5
 
-// incidentLines returns the newest incidents under a heading, or "" if there are none.
+// incidentLines returns the newest incidents under a heading, and the kinds of the others. It returns "" if there
+// are none.
 func incidentLines(incidents []doctor.Incident, screen terminal.Screen) string {
 	if len(incidents) == 0 {
 		return ""
 	}
-	text := "\nLatest incidents (\"holdfast events\" shows all):\n"
-	for _, i := range incidents[max(len(incidents)-shownIncidents, 0):] {
+	text := "\nLatest incidents, one of each kind (\"holdfast events\" shows all):\n"
+	var earlier []string
+	for ; len(incidents) > shownIncidents; incidents = incidents[1:] {
+		earlier = append(earlier, shell.Text(incidents[0].Kind))
+	}
+	if len(earlier) > 0 {
+		text += wrap("earlier   ", strings.Join(earlier, ", "), screen)
+	}
+	for _, i := range incidents {
 		text += wrap(timetext.Local(time.Unix(i.Time, 0)).Format(time.TimeOnly)+"  ", i.Text, screen)
 	}
 	return text

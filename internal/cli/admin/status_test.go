@@ -6,6 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"holdfast/internal/cli/terminal"
 	"holdfast/internal/feature/diagnose/doctor"
 )
 
@@ -22,5 +23,16 @@ func TestStatusNamesAWarning(t *testing.T) {
 	want := "WARNING: The disk of m1 is nearly full. All 3 voting members are up.\n\n- The archive is behind.\n"
 	if got := statusScreen(cmd, &s); got != want {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
+	}
+}
+
+func TestStatusNamesEarlierIncidents(t *testing.T) {
+	var incidents []doctor.Incident
+	for _, kind := range []string{"crashed", "deletions", "slow", "errors", "paused", "expiries", "refused"} {
+		incidents = append(incidents, doctor.Incident{Kind: kind, Text: "sentence"})
+	}
+	got := incidentLines(incidents, terminal.Screen{})
+	if !strings.Contains(got, "earlier   crashed, deletions\n") || strings.Count(got, "sentence") != shownIncidents {
+		t.Errorf("the lines are:%s", got)
 	}
 }

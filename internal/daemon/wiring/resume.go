@@ -14,6 +14,7 @@ import (
 	"holdfast/internal/cluster/replica"
 	"holdfast/internal/cluster/survey"
 	"holdfast/internal/config"
+	"holdfast/internal/lib/event"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/member"
@@ -51,7 +52,20 @@ func (m *Member) openMember() error {
 	if err := m.raiseTerm(b.Term); err != nil {
 		return withAdvice(err)
 	}
+	m.reportRestore()
 	return m.forceNewCluster()
+}
+
+// reportRestore records the start of a cluster that has revisions although none of its members has ever run. A member
+// that has just joined has not run either, but its store has the names of the others.
+func (m *Member) reportRestore() {
+	named := func(one member.Member) bool { return one.Name != "" }
+	revision := m.state.KV().Revision()
+	if revision <= 1 || m.hasRun() || slices.ContainsFunc(m.state.Members(), named) {
+		return
+	}
+	m.o.Events.Send(event.Event{Kind: event.Restored, Subject: fmt.Sprint("restore ", revision),
+		What: event.Textf("the cluster began with restored or imported data, at revision %d", revision)})
 }
 
 // resume asks Options.Resume whether the member in the data directory may run,

@@ -33,6 +33,8 @@ const (
 	AlarmCleared Kind = "alarm-cleared"
 	Membership   Kind = "membership"
 	Quarantined  Kind = "quarantined"
+	Diverged     Kind = "diverged"
+	Restored     Kind = "restored"
 	Repaired     Kind = "repaired"
 	Snapshot     Kind = "snapshot"
 	Upgraded     Kind = "upgraded"

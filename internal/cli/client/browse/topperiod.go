@@ -181,8 +181,7 @@ func (r *periodReport) clientRows(p *output.Printer) [][]string {
 		return text
 	}
 	rows := [][]string{{"USER", "ADDRESS", "METHOD", "CALLS", "ERRORS", "TRAFFIC", "TIME", "GROWTH",
-		"DELETED", "WATCHES",
-		"KEYS"}}
+		"DELETED", "AVG WATCHES", "KEYS"}}
 	for _, c := range r.Clients {
 		keys := string(p.Encoded(c.Key))
 		if c.Below {

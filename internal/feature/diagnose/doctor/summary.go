@@ -27,7 +27,7 @@ type Summary struct {
 	Facts          []Fact    `json:"facts"` // alarms, backups, following and certificates in words
 	MachineVersion uint32    `json:"machineVersion"`
 
-	Incidents []Incident `json:"incidents,omitempty"` // the newest 20; only for the role root
+	Incidents []Incident `json:"incidents,omitempty"` // the newest of each kind; only for the role root
 }
 
 // Member is the state of one member.

@@ -15,7 +15,9 @@ import (
 // detector reports the periods that stand out, so that the events say where to look. It has two rules: burst for
 // amounts in a period, and rise for levels. No decision of the member depends on it.
 type detector struct {
-	deleted, expired, refused, failed, calls, bytes, latency burst
+	deleted, expired, refused, calls, bytes, latency burst
+
+	failed map[string]*burst // by reason
 
 	watches, live rise
 	writers       []*row // that have added bytes since live's mark
@@ -96,11 +98,7 @@ func (d *detector) inspect(member string, p *holdfastpb.Period, failed failures,
 		sink.Report(event.Refused, "%s refused %.0f calls within %.0f s at a limit of space, memory or size%s",
 			member, refused, seconds, blame(clients, byRefused))
 	}
-	if count, reason := failed.summary(); d.failed.begins(count, minFailed) {
-		failing := slices.DeleteFunc(slices.Clone(clients), func(r *row) bool { return r.Refused > 0 })
-		sink.Report(event.Errors, "%.0f calls failed on %s within %.0f s%s; the most frequent error was %q",
-			count, member, seconds, blame(failing, byErrors), reason)
-	}
+	d.inspectFailures(member, seconds, failed, sink)
 	calls, bytes := float64(byCalls.total(clients)), float64(byBytes.total(clients))
 	manyCalls, manyBytes := d.calls.begins(calls, minCalls), d.bytes.begins(bytes, minBytes)
 	if by := byCalls; manyCalls || manyBytes {
@@ -120,15 +118,24 @@ func (d *detector) inspect(member string, p *holdfastpb.Period, failed failures,
 	d.inspectGrowth(member, p, clients, sink)
 }
 
-// summary returns the number of failures, and their most frequent reason.
-func (f failures) summary() (count float64, mostFrequent string) {
-	for _, reason := range slices.Sorted(maps.Keys(f)) {
-		count += f[reason]
-		if f[reason] > f[mostFrequent] {
-			mostFrequent = reason
+// inspectFailures reports bursts of failed calls. Each reason has its own average, so that a client that fails all day
+// neither hides another error nor gets the blame for it.
+func (d *detector) inspectFailures(member string, seconds float64, failed failures, sink event.Sink) {
+	if d.failed == nil {
+		d.failed = map[string]*burst{}
+	}
+	for reason := range failed {
+		if d.failed[reason] == nil {
+			d.failed[reason] = &burst{periods: d.calls.periods} // the earlier periods had none
 		}
 	}
-	return count, mostFrequent
+	for _, reason := range slices.Sorted(maps.Keys(d.failed)) {
+		calls := failed[reason]
+		if count := float64(byErrors.total(calls)); d.failed[reason].begins(count, minFailed) {
+			sink.Report(event.Errors, "%.0f calls failed on %s within %.0f s%s; the error was %q",
+				count, member, seconds, blame(calls, byErrors), reason)
+		}
+	}
 }
 
 // inspectGrowth reports a rise of the live data. All members see it, but each knows only its own clients. So only

@@ -7,6 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/state/machine"
 )
@@ -65,18 +67,23 @@ func (s *Sampler) Add(row *holdfastpb.ClientLoad, weight float32) {
 	}
 }
 
-// failures counts failed calls by their reason, without those that a limit has refused.
-type failures map[string]float64
+// failures has the sampled calls of a period that may show a fault, by the reason for which they have failed.
+type failures map[string][]*holdfastpb.ClientLoad
 
-// AddFailure counts why a call has failed that was passed to Add. The reason must be one of a fixed set of texts, so
-// that it quotes no request (R4) and the counts stay few.
-func (s *Sampler) AddFailure(reason string, weight float32) {
+// AddFailure is Add for a call whose error may show a fault. The reason must be one of a fixed set of texts, so that it
+// quotes no request (R4) and the reasons stay few.
+func (s *Sampler) AddFailure(row *holdfastpb.ClientLoad, weight float32, reason string) {
+	failed := proto.CloneOf(row) // Add takes ownership of row
+	Prepare(failed, weight)
+	s.Add(row, weight)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.mu.failures == nil {
 		s.mu.failures = failures{}
 	}
-	s.mu.failures[reason] += float64(weight)
+	if len(s.mu.rows) < maxSamples {
+		s.mu.failures[reason] = append(s.mu.failures[reason], failed)
+	}
 }
 
 // Prepare multiplies the measures of a row by weight, and replaces its texts and key by copies of a limited size.

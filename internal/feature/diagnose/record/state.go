@@ -20,6 +20,7 @@ type State struct {
 	Alarms     []machine.Alarm
 	Version    uint32 // of the machine
 	Quarantine string // its cause, if there is one
+	Divergence string // its proof, if there is one
 }
 
 // ReportChanges reports how s differs from an earlier state.
@@ -32,7 +33,10 @@ func (s State) ReportChanges(before State, sink event.Sink) {
 			What: event.Textf("the cluster format version rose from %d to %d", before.Version, s.Version)})
 	}
 	switch {
-	case s.Quarantine != "" && before.Quarantine == "":
+	case s.Divergence != before.Divergence: // it lasts until the member stops
+		sink.Report(event.Diverged, "%v has diverged, so it refuses clients and keeps its data: %s",
+			s.Self, s.Divergence)
+	case s.Quarantine != "" && before.Quarantine == "" && s.Divergence == "":
 		sink.Report(event.Quarantined, "%v went into quarantine: %s", s.Self, s.Quarantine)
 	case s.Quarantine == "" && before.Quarantine != "":
 		sink.Report(event.Repaired, "%v was repaired and left its quarantine", s.Self)

@@ -22,7 +22,7 @@ const noticeMillis = 45_000
 // keys, or may do so in the text of an error.
 var incidents = map[event.Kind]bool{
 	event.Crashed: false, event.Unhealthy: false, event.LinkLost: false, event.AlarmRaised: false,
-	event.RecordsLost: false, event.Paused: false,
+	event.RecordsLost: false, event.Paused: false, event.Diverged: false,
 
 	event.Failed: true, event.Quarantined: true, event.Throttled: true, event.Refused: true, event.Slow: true,
 	event.Deletions: true, event.Expiries: true, event.Errors: true,
@@ -57,6 +57,15 @@ func Story(q *holdfastpb.EventsRequest, parts []*holdfastpb.EventsResponse) *hol
 		story.Events, story.More = story.Events[excess:], true
 	}
 	return story
+}
+
+// NewestOfEachKind removes from the events of a story those that a later one of the same kind follows.
+func NewestOfEachKind(events []*holdfastpb.RecordedEvent) []*holdfastpb.RecordedEvent {
+	newest := map[string]*holdfastpb.RecordedEvent{}
+	for _, e := range events {
+		newest[e.Kind] = e
+	}
+	return slices.DeleteFunc(events, func(e *holdfastpb.RecordedEvent) bool { return e != newest[e.Kind] })
 }
 
 // dateCrashes moves each crash from the member's last item to the moment at which another member missed it.
