@@ -22,7 +22,8 @@ import (
 // and every run warns while it sees that file. Mounting the disk hides it.
 const (
 	checkMountName = "CHECK-MOUNT"
-	checkMountText = "This directory had no backups, although the cluster was backed up before. Is its disk mounted?\n" +
+	checkMountText = "This directory had no backups, although the cluster was backed up before. " +
+		"Is its disk mounted?\n" +
 		"\"holdfast backup\" warns until you remove this file.\n"
 	mountAdvice = "If earlier backups belong there, check that their disk is mounted."
 )
