@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
@@ -304,12 +305,17 @@ func TestDisasterPageIntegration(t *testing.T) {
 		t.Errorf("the verdict is %q", a.Verdict.Sentence)
 	}
 
-	reserve := o.settings[2].MinFreeBytes
 	o.settings[2].MinFreeBytes = 1 << 60
 	o.start(2)
 	a = expect("One member's disk is full")
 	o.stop(2)
-	o.settings[2].MinFreeBytes = reserve
+	// With a third of the free space as its reserve, the member serves again. But it has too little space for status to
+	// say that the next alarm needs no action.
+	usage, err := vfs.Default.GetDiskUsage(o.settings[2].DataDir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	o.settings[2].MinFreeBytes = int64(usage.AvailBytes / 3)
 	o.start(2)
 	waitFor(t, "the member to serve", func() bool { return o.ask("status").code < 2 })
 
