@@ -54,6 +54,7 @@ function list(all, look) {
 // actions are what can be done about a member from here: root may repair it, give it a vote, or replace it.
 function actions(m, list, look) {
   if (m.older) return null
+  if (m.role === 'diverged') return null // it refuses a repair, because its data may be the newest
   if (m.quarantined) return button('Repair', () => confirm('Repair ' + m.name + '?', 'It discards its data and copies it from the other members. It serves clients again when the copy is verified.', 'Repair',
     () => api.send('repair', { id: m.id }), look))
   if (m.learner) {
