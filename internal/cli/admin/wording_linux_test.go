@@ -53,6 +53,6 @@ func TestScriptsGetEarlierTerms(t *testing.T) {
 		}
 	}
 	compare("the current line", "the current timeline", "key", "status", endpoint)
-	// The key is missing. The API returns this error too, so it has one text everywhere.
-	compare("the line ", "the line ", "archive", c.Archive)
+	// The key is missing. This error does not come from the API, so it has the manual's term everywhere.
+	compare("the timeline ", "the timeline ", "archive", c.Archive)
 }

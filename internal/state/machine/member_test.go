@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -299,6 +300,16 @@ func TestVersionRaise(t *testing.T) {
 	p = r.Begin(testLocal)
 	if err := p.Apply(Entry{r.next(), r.pack(&command.VersionRaise{Version: raised + 1})}); !errors.Is(err, ErrNewerMachine) {
 		t.Errorf("a version that is not known: %v", err)
+	}
+}
+
+// An operator who starts too old a release reads these errors, and looks their term up in the manual.
+func TestNewerVersionHasTheManualsTerm(t *testing.T) {
+	newer := Latest() + 1
+	for _, err := range []error{CheckVersion(newer), new(Pending).raiseVersion(command.VersionRaise{Version: newer})} {
+		if !strings.Contains(fmt.Sprint(err), "cluster format version") {
+			t.Errorf("the error is %v", err)
+		}
 	}
 }
 

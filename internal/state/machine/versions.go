@@ -110,7 +110,8 @@ func Latest() uint32 { return Versions[len(Versions)-1].Number }
 // before reading other records, which a newer version may have changed.
 func CheckVersion(number uint32) error {
 	if findVersion(number) == nil {
-		return fmt.Errorf("%w: it has machine version %d, this build knows up to %d", ErrNewerMachine, number, Latest())
+		return fmt.Errorf("%w: it has cluster format version %d, this build knows up to %d",
+			ErrNewerMachine, number, Latest())
 	}
 	return nil
 }
@@ -134,7 +135,8 @@ func (p *Pending) raiseVersion(raise command.VersionRaise) error {
 		return nil
 	}
 	if findVersion(number) == nil {
-		return fmt.Errorf("%w: the cluster has moved to machine version %d, this build knows up to %d", ErrNewerMachine, number, Latest())
+		return fmt.Errorf("%w: the cluster has moved to cluster format version %d, this build knows up to %d",
+			ErrNewerMachine, number, Latest())
 	}
 	p.version = number
 	p.digest.numbers('V', uint64(number))
@@ -154,7 +156,7 @@ func (p *Pending) replayVersionRaises(first int) error {
 			return err
 		}
 		if findVersion(raise.Version) == nil {
-			return fmt.Errorf("%w: command %d names machine version %d", ErrNewerMachine, i, raise.Version)
+			return fmt.Errorf("%w: command %d names cluster format version %d", ErrNewerMachine, i, raise.Version)
 		}
 		p.version = max(p.version, raise.Version)
 	}

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -335,7 +336,8 @@ func TestChooseBesideLockedLine(t *testing.T) {
 			t.Errorf("%+v is in %q, %v", c.want, s.Timeline.Folder, err)
 		}
 	}
-	if _, err := Choose(all[:2], "", RecoveryTarget{}); !IsLocked(err) {
+	_, err := Choose(all[:2], "", RecoveryTarget{})
+	if !IsLocked(err) || !strings.Contains(err.Error(), "to read another timeline") {
 		t.Errorf("if the locked line is the last: %v", err)
 	}
 }

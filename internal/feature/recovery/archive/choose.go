@@ -111,8 +111,10 @@ func (s *Summary) findOrigin(ctx context.Context, tl *Timeline, files []File) (e
 // markLocked records in s that the given encryption keys do not open tl; locked is the error that has shown it. If the
 // record of the origin could not be read either, the origin is guessed from what is not encrypted.
 func (s *Summary) markLocked(ctx context.Context, tl *Timeline, files []File, locked error) (err error) {
-	if s.Locked = tl.Unlock(ctx); !IsLocked(s.Locked) { // its message is shorter
+	if s.Locked = tl.unlock(ctx); !IsLocked(s.Locked) { // its message is shorter
 		s.Locked = locked
+	} else if tl.Folder != "" {
+		s.Locked = fmt.Errorf("the timeline %s: %w", tl.Folder, s.Locked)
 	}
 	if s.Cluster == 0 {
 		s.Origin, err = tl.guessOrigin(ctx, files)
@@ -180,7 +182,7 @@ func Related(all []Summary, one int) (related []Summary) {
 type ChoiceError struct{ Timelines []Summary }
 
 func (e *ChoiceError) Error() string {
-	return fmt.Sprintf("the archive has %d lines that match", len(e.Timelines))
+	return fmt.Sprintf("the archive has %d timelines that match", len(e.Timelines))
 }
 
 // Choose returns the timeline from which to restore want. It does not guess: the error is a ChoiceError if the timelines are not
@@ -200,7 +202,7 @@ func Choose(all []Summary, own string, want RecoveryTarget) (Summary, error) {
 	matching := candidates(all, want)
 	for _, s := range matching {
 		if s.Locked != nil && len(all) > 1 {
-			return Summary{}, fmt.Errorf("%w; to read another line without that key, name its folder", s.Locked)
+			return Summary{}, fmt.Errorf("%w; to read another timeline without that key, name its folder", s.Locked)
 		} else if s.Locked != nil {
 			return Summary{}, s.Locked
 		}

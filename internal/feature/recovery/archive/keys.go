@@ -147,7 +147,10 @@ func (tl *Timeline) Encrypted() bool { return tl.encrypted != nil }
 
 // Unlock returns an error if the timeline is encrypted and tl.Keys cannot unwrap its newest data key. If master keys
 // were given, a damaged data key is no error, because a writer then makes a new one.
-func (tl *Timeline) Unlock(ctx context.Context) error {
+func (tl *Timeline) Unlock(ctx context.Context) error { return tl.named(tl.unlock(ctx)) }
+
+// unlock is Unlock without the timeline's folder in the error.
+func (tl *Timeline) unlock(ctx context.Context) error {
 	if !tl.Encrypted() {
 		return nil
 	}
@@ -155,10 +158,10 @@ func (tl *Timeline) Unlock(ctx context.Context) error {
 	if isDamage(err) && tl.Keys == nil {
 		err = ErrNoKey
 	}
-	if err == nil || isDamage(err) {
+	if isDamage(err) {
 		return nil
 	}
-	return tl.named(err)
+	return err
 }
 
 // ErrNoKey means that a timeline is encrypted and no key was given. If the timeline tells which key it needs, the error is a crypt.KeyError instead.
@@ -171,9 +174,9 @@ func IsLocked(err error) bool {
 
 func isDamage(err error) bool { return errors.Is(err, ErrDamaged) || errors.Is(err, ErrNewer) }
 
-// named adds the timeline's folder to an error.
+// named adds the timeline's folder to an error, if there is one. The API returns this text, so it says "line".
 func (tl *Timeline) named(err error) error {
-	if tl.Folder == "" {
+	if err == nil || tl.Folder == "" {
 		return err
 	}
 	return fmt.Errorf("the line %s: %w", tl.Folder, err)

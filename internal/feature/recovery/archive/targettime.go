@@ -38,7 +38,7 @@ func Locate(ctx context.Context, all []Summary, own string, want RecoveryTarget)
 		for _, next := range all {
 			if next.Cluster == s.Cluster && next.Began.After(want.Time) && next.Revision > end.Known.Position.Revision {
 				first := RestorePoint{Time: next.Began, Position: Position{Revision: next.Revision}}
-				return s, Plan{}, gapError(end.Known, first, "the cluster went on before its next line began")
+				return s, Plan{}, gapError(end.Known, first, "the cluster went on before its next timeline began")
 			}
 		}
 	}
