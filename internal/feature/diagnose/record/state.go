@@ -60,10 +60,9 @@ func (s State) reportMembers(before []member.Member, sink event.Sink) {
 		switch i := indexIn(before, m.ID); {
 		case i < 0 && m.Learner:
 			report(m, "was added as a learner")
-		case i < 0:
-			report(m, "was added as a voter")
-		case before[i].Learner && !m.Learner:
-			report(m, "was promoted to a voter")
+		case i < 0, before[i].Learner && !m.Learner:
+			// A learner may be added and promoted between two states, so the sentence must hold for both ways.
+			report(m, "became a voter")
 		case !before[i].Learner && m.Learner:
 			report(m, "became a learner")
 		case !slices.Equal(before[i].PeerURLs, m.PeerURLs):
