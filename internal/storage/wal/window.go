@@ -68,6 +68,9 @@ func (w *window) sum(off, n int64) (uint32, error) {
 }
 
 func readFull(f vfs.File, b []byte, off int64) error {
+	if len(b) == 0 { // as for the seal of a segment that is full to its last byte
+		return nil
+	}
 	n, err := f.ReadAt(b, off)
 	if n == len(b) {
 		return nil
