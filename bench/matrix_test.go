@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"os/exec"
+	"strings"
 	"testing"
 	"time"
 )
@@ -58,6 +59,21 @@ func TestWorseCells(t *testing.T) {
 	} {
 		if isWorse(c.kind, c.ours, c.theirs) != c.worse {
 			t.Errorf("%+v", c)
+		}
+	}
+}
+
+// A known cell is still printed, and excuses no other harm to its client.
+func TestKnownCells(t *testing.T) {
+	m := matrix{systems: []system{{name: "holdfast"}, {name: "etcd"}}}
+	for _, known := range knownCells {
+		scenes, err := chooseScenes("^" + known.scene + "$")
+		if err != nil {
+			t.Fatal(err)
+		}
+		runs := [][]map[string]harm{{{known.client: {1, 1, 1}}}, {{known.client: {}}}}
+		if lines, worse := m.compareRuns(scenes[0], runs); worse != 2 || strings.Count(lines, "known") != 1 {
+			t.Errorf("%v: %d cells are worse:\n%s", known, worse, lines)
 		}
 	}
 }
