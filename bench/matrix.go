@@ -161,12 +161,13 @@ type matrixCell struct {
 	kind          int
 }
 
-// knownCells are printed if they are worse, but do not fail the run. Design note 0016 gives the reason for each.
-var knownCells = []matrixCell{
-	{"majority-log 15s", "patroni", failedCalls},
-	{"spent-disk 30s password", "clientv3/one", failedCalls},
-	{"leader-no-receive 15s", "clientv3/one", lostLeases},
-	{"vanished 15s", "clientv3/all", lostLeases},
+// knownCells has the most harm that each of these cells may show without failing the run. They are still printed if
+// they are worse. Design note 0016 gives the reason for each.
+var knownCells = map[matrixCell]int{
+	{"majority-log 15s", "patroni", failedCalls}:             1,
+	{"spent-disk 30s password", "clientv3/one", failedCalls}: 60, // all calls during the fault
+	{"leader-no-receive 15s", "clientv3/one", lostLeases}:    1,
+	{"vanished 15s", "clientv3/all", lostLeases}:             1,
 }
 
 // compareRuns takes the runs of each system. It returns a line for each cell in which the first is worse than another,
@@ -185,7 +186,7 @@ func (m *matrix) compareRuns(s scene, runs [][]map[string]harm) (lines string, w
 			verdict := ""
 			if slices.ContainsFunc(counts[1:], func(theirs []int) bool { return isWorse(kind, counts[0], theirs) }) {
 				verdict = "known"
-				if !slices.Contains(knownCells, matrixCell{s.String(), client, kind}) {
+				if slices.Max(counts[0]) > knownCells[matrixCell{s.String(), client, kind}] {
 					verdict, worse = "WORSE", worse+1
 				}
 			}

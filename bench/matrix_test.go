@@ -63,10 +63,10 @@ func TestWorseCells(t *testing.T) {
 	}
 }
 
-// A known cell is still printed, and excuses no other harm to its client.
+// A known cell is still printed, and excuses neither more harm nor another kind.
 func TestKnownCells(t *testing.T) {
 	m := matrix{systems: []system{{name: "holdfast"}, {name: "etcd"}}}
-	for _, known := range knownCells {
+	for known, limit := range knownCells {
 		scenes, err := chooseScenes("^" + known.scene + "$")
 		if err != nil {
 			t.Fatal(err)
@@ -74,6 +74,10 @@ func TestKnownCells(t *testing.T) {
 		runs := [][]map[string]harm{{{known.client: {1, 1, 1}}}, {{known.client: {}}}}
 		if lines, worse := m.compareRuns(scenes[0], runs); worse != 2 || strings.Count(lines, "known") != 1 {
 			t.Errorf("%v: %d cells are worse:\n%s", known, worse, lines)
+		}
+		runs[0][0][known.client] = harm{limit + 1, limit + 1, limit + 1}
+		if lines, worse := m.compareRuns(scenes[0], runs); worse != 3 {
+			t.Errorf("%v above its limit: %d cells are worse:\n%s", known, worse, lines)
 		}
 	}
 }
