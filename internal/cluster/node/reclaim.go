@@ -23,7 +23,10 @@ const (
 // nothing. It returns when the store is closed or has failed.
 func (m maintenance) watchSpace() error {
 	n := m.node
-	for {
+	for first := true; ; first = false {
+		// One measurement answers all signals so far. A change during it signals again.
+		wakeup.Clear(m.DB.Changed())
+		wakeup.Clear(m.wakeMeter)
 		space, err := m.KV.Space()
 		if err != nil {
 			return err
@@ -37,6 +40,11 @@ func (m maintenance) watchSpace() error {
 		}
 		if err := Sleep(m.ctx, n.Clock, meterInterval); err != nil {
 			return err
+		}
+		if first {
+			// The first sweep signals before or after the first measurement, as the goroutines happen to start.
+			// A second measurement in both cases lets the simulator repeat a run.
+			continue
 		}
 		if r.Pinned > 0 || r.Removing || m.reclaiming.Load() {
 			continue // these change without a signal

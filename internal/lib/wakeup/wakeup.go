@@ -9,3 +9,11 @@ func Signal(c chan<- struct{}) {
 	default:
 	}
 }
+
+// Clear takes a pending signal out of c, if there is one.
+func Clear(c <-chan struct{}) {
+	select {
+	case <-c:
+	default:
+	}
+}
