@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"fmt"
 	"math"
 	"runtime"
 	"strings"
@@ -91,18 +92,25 @@ func (c lifeClock) NewTimer(d time.Duration) node.Timer { return c.timer(d, 0) }
 
 func (c lifeClock) timer(d, every time.Duration) node.Timer {
 	t := &timer{clock: c, c: make(chan time.Time, 1), every: every}
-	t.source = c.host.w.source("clock " + c.host.name + " " + caller())
+	// Each life has its own sources. A life that has ended still sets timers while it stops, in no fixed order (Z3).
+	t.source = c.host.w.source(fmt.Sprintf("clock %s/%d %s", c.host.name, c.life.number, caller()))
 	t.set(d)
 	return t
 }
 
 // caller returns the name of the function that requested a timer. The name decides the order of two
-// timers that fire at the same moment.
+// timers that fire at the same moment. It skips the helpers that many goroutines share: timers with one name are
+// numbered in the order in which they are set, and the seed does not decide that order between goroutines.
 func caller() string {
-	var pcs [1]uintptr
-	runtime.Callers(4, pcs[:])
-	frame, _ := runtime.CallersFrames(pcs[:]).Next()
-	return frame.Function[strings.LastIndexByte(frame.Function, '/')+1:]
+	var pcs [2]uintptr
+	frames := runtime.CallersFrames(pcs[:runtime.Callers(4, pcs[:])])
+	for {
+		frame, more := frames.Next()
+		name := frame.Function[strings.LastIndexByte(frame.Function, '/')+1:]
+		if shared := name == "node.Sleep" || name == "node.Every"; !shared || !more {
+			return name
+		}
+	}
 }
 
 type timer struct {

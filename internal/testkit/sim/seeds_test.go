@@ -133,10 +133,10 @@ func TestSeedsIntegration(t *testing.T) {
 			t.Errorf("there were no %s", what)
 		}
 	}
-	// A seed does not decide everything (see the package comment), so two traces may differ. If none
-	// are equal, the world has a source of chance besides the seed.
-	if counts["same traces"] == 0 {
-		t.Errorf("none of %d seeds had the same trace twice", counts["other traces"])
+	// A seed does not decide everything (see the package comment), so about one trace in twenty differs, also on a
+	// busy machine. If most differ, a member has a new source of chance, and a failed seed may not fail again.
+	if same, other := counts["same traces"], counts["other traces"]; same <= other {
+		t.Errorf("only %d of %d seeds had the same trace twice; TestSeed with -events writes both", same, same+other)
 	}
 }
 

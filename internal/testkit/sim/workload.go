@@ -138,13 +138,13 @@ func (l *workload) start(clients, tenants, watchers int) {
 		s := l.newClient(fmt.Sprint("watching ", i))
 		s.rest(l.think, func() { s.watch(i) })
 	}
-	s := l.newClient("clerk")
-	s.setUser(worker)
-	s.rest(l.think, func() { s.writeDocuments(0) })
-	s = l.newClient("keeper")
-	s.rest(500*time.Millisecond, s.compact)
-	s = l.newClient("admin")
-	s.rest(time.Second, s.administer)
+	clerk := l.newClient("clerk")
+	clerk.setUser(worker)
+	clerk.rest(l.think, func() { clerk.writeDocuments(0) })
+	keeper := l.newClient("keeper")
+	keeper.rest(500*time.Millisecond, keeper.compact)
+	admin := l.newClient("admin")
+	admin.rest(time.Second, admin.administer)
 }
 
 // work sends requests one after another.
