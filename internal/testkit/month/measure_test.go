@@ -54,8 +54,12 @@ func (c *cluster) measureFiles(all *figures) {
 		{"audit", "m0-audit*", math.MaxInt},
 	} {
 		files, bytes := c.usage(place.pattern)
-		// The archive's files vary by 6 % from day to day, with the moments at which it merges and removes them.
-		all.add(figure{name: place.name + ", files", slack: 20, share: 0.06, fills: place.fills}, files)
+		count := figure{name: place.name + ", files", slack: 20, fills: place.fills}
+		if place.name == "archive" {
+			// Its files vary by 6 % from day to day, with the moments at which it merges and removes them.
+			count.share = 0.06
+		}
+		all.add(count, files)
 		all.add(figure{name: place.name + ", kB", slack: 4000, fills: place.fills}, bytes/1000)
 	}
 }
