@@ -126,3 +126,32 @@ func TestRepairAndReplace(t *testing.T) {
 	w.visit(list[0].Endpoint() + "/#/load")
 	w.until("['m1', 'm2', 'm4'].every(m => document.querySelector('[aria-label=Members]')?.innerText.includes(m))")
 }
+
+// A member that has diverged may have the only copy of some writes. The page Cluster says so, and offers no repair.
+func TestDivergedMember(t *testing.T) {
+	list := members(t)
+	last := list[2]
+	last.Terminate()
+	last.End()
+	dir, err := datadir.Open(vfs.Default, last.DataDir(), datadir.Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := errors.Join(dir.SetDivergence("the leader lacks a committed entry"), dir.Close()); err != nil {
+		t.Fatal(err)
+	}
+	last.Launch()
+
+	w := open(t)
+	w.visit(list[0].Endpoint() + "/#/cluster")
+	w.press("Editing")
+	// While the page is editable, a row has a tenth cell for its actions.
+	const row = "[...document.querySelectorAll('tbody tr')].find(r => r.cells[1].innerText === 'diverged')"
+	w.until(row + "?.cells.length === 10")
+	if actions := value[string](w, row+".cells[9].innerText"); actions != "" {
+		t.Errorf("the page offers %q", actions)
+	}
+	if data := value[string](w, row+".cells[8].innerText"); data != "has writes that the leader lacks" {
+		t.Errorf("the page says of its data: %q", data)
+	}
+}

@@ -47,8 +47,18 @@ function list(all, look) {
     }
     return row(columns, [who, m.role, shown(m.version), count(m.behind), count(m.revision), size(m.bytes),
       [size(m.freeBytes), el('span', { class: 'dim' }, ' of ' + size(m.diskBytes))], lasting(Date.now() / 1000 - m.started),
-      m.quarantined ? el('span', { class: 'bad' }, 'differs: quarantined') : 'consistent', act])
+      dataState(m), act])
   }))
+}
+
+/**
+ * dataState says how a member's data compares with the cluster's.
+ * @param {{role: string, quarantined: boolean}} m
+ * @returns {HTMLElement | string}
+ */
+function dataState(m) {
+  if (m.role === 'diverged') return el('span', { class: 'bad' }, 'has writes that the leader lacks')
+  return m.quarantined ? el('span', { class: 'bad' }, 'differs: quarantined') : 'consistent'
 }
 
 // actions are what can be done about a member from here: root may repair it, give it a vote, or replace it.

@@ -63,7 +63,8 @@ function members(s) {
     const who = [shown(m.name || m.id), m.id === api.session.id ? el('span', { class: 'dim' }, ' (this one)') : null]
     const bad = text => el('span', { class: 'bad' }, text)
     if (!m.role) return row(columns, [who, m.older ? 'up, no report' : bad(!m.name ? 'not started' : 'no answer' + (m.silentSeconds ? ' for ' + lasting(Math.max(1, m.silentSeconds)) : ''))])
-    return row(columns, [who, m.quarantined ? bad('quarantined') : m.stalled || m.role === 'no leader' ? bad(m.stalled || m.role) : m.role, count(m.behind),
+    const unwell = m.stalled || m.role === 'no leader' || m.role === 'diverged'
+    return row(columns, [who, m.quarantined ? bad('quarantined') : unwell ? bad(m.stalled || m.role) : m.role, count(m.behind),
       count(m.index) + (m.term && s.verdict.health === 'unavailable' ? ' (term ' + m.term + ')' : ''), size(m.bytes),
       [size(m.freeBytes), el('span', { class: 'dim' }, ' of ' + size(m.diskBytes))], shown(m.version)])
   })))
