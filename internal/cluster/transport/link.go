@@ -152,6 +152,7 @@ func (l *link) use(ctx context.Context, conn net.Conn) {
 	if l.class == ClassUrgent {
 		l.p.setOutbound(false)
 		if errors.Is(err, errDead) {
+			l.p.markSilent()
 			l.p.closeConns() // the other connections are dead as well
 		}
 	}
@@ -192,6 +193,9 @@ func (l *link) write(ctx context.Context, conn net.Conn, broken <-chan struct{},
 	if l.class != ClassUrgent {
 		timeout *= 4 // the answer may have to wait behind data
 	}
+	// Probes are sent and checked at ticks. Without a margin, half of all probes would be a few microseconds too young
+	// at the tick that ends their time, and would get a whole interval more.
+	timeout -= limits.ProbeInterval / 20
 	ticker := time.NewTicker(limits.ProbeInterval)
 	defer ticker.Stop()
 	var buffer []byte

@@ -67,6 +67,9 @@ func (p *peer) connect(ctx context.Context, urls []string, class Class) (net.Con
 	go func() {
 		conn, h, err := p.t.dialURLs(attempt, p.id, urls, p.t.hello(p.id, class))
 		direct <- dialResult{conn, h, err}
+		if err == nil {
+			cancel() // ends the wait for a reverse connection
+		}
 	}()
 	timer := time.NewTimer(p.directTimeLeft())
 	defer timer.Stop()
@@ -91,7 +94,7 @@ func (p *peer) connect(ctx context.Context, urls []string, class Class) (net.Con
 			ok := false
 			if left <= 0 {
 				left = p.t.limits.ReverseDialAfter
-				lent, ok = p.awaitReverse(ctx, class)
+				lent, ok = p.awaitReverse(attempt, class)
 			}
 			if !ok { // the peer may not have connected yet
 				timer.Reset(left)
@@ -118,6 +121,14 @@ func (p *peer) directTimeLeft() time.Duration {
 		p.mu.unanswered = time.Now()
 	}
 	return time.Until(p.mu.unanswered.Add(p.t.limits.ReverseDialAfter))
+}
+
+// markSilent records that the peer has stopped answering on an open connection. That silence counts as most of
+// ReverseDialAfter. The rest lets a direct dial succeed first if only that connection was broken.
+func (p *peer) markSilent() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.mu.unanswered = time.Now().Add(-p.t.limits.ReverseDialAfter * 4 / 5)
 }
 
 // markDirect records that a URL of the peer has answered.
