@@ -140,7 +140,12 @@ func (o *eventsOptions) show(ctx context.Context, source record.Source, q *holdf
 		return err
 	}
 	if len(story.Events) == 0 && !printer.JSON {
-		fmt.Fprintln(printer.Command.ErrOrStderr(), "No events are recorded in this period. --since goes further back.")
+		what := "events"
+		if q.Incidents {
+			what = "incidents"
+		}
+		stderr := printer.Command.ErrOrStderr()
+		fmt.Fprintf(stderr, "No %s are recorded in this period. --since goes further back.\n", what)
 	}
 	return printer.Print(story)
 }

@@ -105,8 +105,8 @@ func (d *detector) inspect(member string, p *holdfastpb.Period, failed failures,
 		if manyBytes {
 			by = byBytes
 		}
-		sink.Report(event.Load, "the load on %s rose to %.0f calls and %s within %.0f s%s",
-			member, calls, shell.Size(int64(bytes)), seconds, blame(clients, by))
+		sink.Report(event.Load, "the load on %s rose to %s and %s within %.0f s%s",
+			member, shell.Count(int64(calls+0.5), "call"), shell.Size(int64(bytes)), seconds, blame(clients, by))
 	}
 	if at := p.Point; d.latency.begins(max(at.ReadP99, at.WriteP99, at.SyncP99, at.PeerP99), minLatency) {
 		sink.Report(event.Slow, "%s was slow: %s", member, describeLatency(at, clients))
