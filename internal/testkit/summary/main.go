@@ -138,8 +138,9 @@ func report(end event, events []event, out, results io.Writer) {
 			}
 		}
 		text.WriteString(own.text.String())
-		if len(failed) == 0 {
+		if hung := hungTests(text.String()); len(failed) == 0 || len(hung) > 0 {
 			crashes := slices.DeleteFunc(messages, func(m string) bool { return !strings.HasPrefix(m, "panic: ") && !strings.HasPrefix(m, "fatal error: ") })
+			crashes = append(crashes, hung...)
 			if end.FailedBuild != "" {
 				crashes = append(crashes, "it does not compile")
 			}
