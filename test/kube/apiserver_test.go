@@ -2,6 +2,7 @@ package kube
 
 import (
 	"context"
+	"errors"
 	"os"
 	"slices"
 	"strconv"
@@ -44,17 +45,20 @@ func duration(t *testing.T) time.Duration {
 func TestApiservers(t *testing.T) {
 	s := startServer(t)
 	half := duration(t) / 2
-	apiservers(t, s, resources, 700*time.Millisecond, func(working context.Context) {
+	apiservers(t, s, resources, 700*time.Millisecond, func(working context.Context) time.Duration {
 		pause(working, half)
 		killed := time.Now()
 		s.kill()
 		t.Logf("%v from kill -9 to the next answer", time.Since(killed).Round(time.Millisecond))
 		pause(working, half)
+		return 0
 	})
 }
 
 // apiservers runs an apiserver of each release with a server while during runs, and checks K1 to K7.
-func apiservers(t *testing.T, s *server, resources []Resource, compaction time.Duration, during func(working context.Context)) {
+// during returns by how much it may have extended leases.
+func apiservers(t *testing.T, s *server, resources []Resource, compaction time.Duration,
+	during func(working context.Context) (extended time.Duration)) {
 	t.Helper()
 	ledger, statistics := &Ledger{}, &Statistics{}
 	var apiservers []*Apiserver
@@ -86,12 +90,12 @@ func apiservers(t *testing.T, s *server, resources []Resource, compaction time.D
 		work.Go(func() error { return c.Run(working) })
 		caches.Go(func() error { return c.Watch(caching) })
 	}
-	during(working)
+	extended := during(working)
 	stopWork()
 	if err := work.Wait(); err != nil {
 		t.Error(err)
 	}
-	settle(t, caching, apiservers, ledger)
+	settle(t, caching, apiservers, ledger, endsWithin+extended)
 	stopCaches()
 	if err := caches.Wait(); err != nil {
 		t.Error(err)
@@ -100,8 +104,8 @@ func apiservers(t *testing.T, s *server, resources []Resource, compaction time.D
 }
 
 // settle checks, after all writes, that the leased objects are deleted, and that all caches are up
-// to date.
-func settle(t *testing.T, ctx context.Context, apiservers []*Apiserver, ledger *Ledger) {
+// to date. slack is how much longer than its TTL a leased object may have existed.
+func settle(t *testing.T, ctx context.Context, apiservers []*Apiserver, ledger *Ledger, slack time.Duration) {
 	t.Helper()
 	var leased time.Duration
 	for _, r := range resources {
@@ -110,10 +114,9 @@ func settle(t *testing.T, ctx context.Context, apiservers []*Apiserver, ledger *
 	deadline := time.Now().Add(leased + endsWithin)
 	for _, a := range apiservers {
 		for _, s := range a.served {
-			for how := range ways {
-				if _, compared, err := s.cache.ConsistentRead(ctx, how); err != nil || !compared {
-					t.Errorf("%s: the last read: compared %v, %v", a.name, compared, err)
-				}
+			if err := lastReads(ctx, s.cache, 3*readTimeout); err != nil {
+				t.Errorf("%s: the last reads of %s: %v", a.name, s.Name, err)
+				return
 			}
 			for s.TTL > 0 && ctx.Err() == nil {
 				rows, _ := s.cache.Rows()
@@ -126,11 +129,28 @@ func settle(t *testing.T, ctx context.Context, apiservers []*Apiserver, ledger *
 				}
 				pause(ctx, 20*time.Millisecond)
 			}
-			if err := ledger.Hold(s.cache, endsWithin); err != nil {
+			if err := ledger.Hold(s.cache, slack); err != nil {
 				t.Errorf("%s: %v", a.name, err)
 			}
 		}
 	}
+}
+
+// lastReads compares a cache with each kind of list. Without a limit, the client would wait for ever for a server
+// that has ended.
+func lastReads(ctx context.Context, c *Cache, limit time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	for how := range ways {
+		_, compared, err := c.ConsistentRead(ctx, how)
+		if err != nil {
+			return err
+		}
+		if !compared {
+			return errors.New("the cache's revision is compacted")
+		}
+	}
+	return nil
 }
 
 // report logs the statistics, and checks that all kinds of operations have occurred.

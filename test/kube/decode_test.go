@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"math/rand/v2"
-	"os/exec"
 	"reflect"
 	"regexp"
 	"testing"
@@ -101,7 +100,8 @@ func TestDecodeEveryKind(t *testing.T) {
 func decoded(t *testing.T, binary, endpoint string, args ...string) (objects []any) {
 	t.Helper()
 	var warnings bytes.Buffer
-	get := exec.Command(binary, append([]string{"get", "--endpoints", endpoint, "--command-timeout=1m", "--decode", "--print-value-only"}, args...)...)
+	common := []string{"get", "--endpoints", endpoint, "--command-timeout=1m", "--decode", "--print-value-only"}
+	get := limitedCommand(t, binary, append(common, args...)...)
 	get.Stderr = &warnings
 	out, err := get.Output()
 	if err != nil || warnings.Len() > 0 {

@@ -2,7 +2,6 @@ package kube
 
 import (
 	"context"
-	"os/exec"
 	"slices"
 	"strings"
 	"testing"
@@ -16,8 +15,8 @@ func TestMigration(t *testing.T) {
 	s := startHoldfast(t, binary, "--follow", etcd.endpoint)
 	follow := func(args ...string) {
 		t.Helper()
-		command := exec.Command(binary, append([]string{"follow", "--endpoints", s.endpoint, "--command-timeout=1m"}, args...)...)
-		said, err := command.CombinedOutput()
+		common := []string{"follow", "--endpoints", s.endpoint, "--command-timeout=1m"}
+		said, err := limitedCommand(t, binary, append(common, args...)...).CombinedOutput()
 		if err != nil {
 			t.Fatalf("holdfast follow %s: %v\n%s", strings.Join(args, " "), err, said)
 		}
@@ -29,11 +28,15 @@ func TestMigration(t *testing.T) {
 		slower[i].Pause = max(20*slower[i].Pause, 100*time.Millisecond)
 	}
 	const compaction = 4 * time.Second
-	apiservers(t, s, slower, compaction, func(working context.Context) {
+	apiservers(t, s, slower, compaction, func(working context.Context) (extended time.Duration) {
 		pause(working, compaction)
+		began := time.Now()
 		follow("cutover", "--force", "--max-hold=10s")
 		follow("return", "--to", etcd.endpoint, "--max-hold=10s")
+		// Both commands renew the leases, so a lease can begin anew at the end of the return.
+		extended = time.Since(began)
 		pause(working, 2*compaction)
+		return extended
 	})
 	follow("verify")
 }

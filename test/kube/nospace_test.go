@@ -81,7 +81,7 @@ func (c *fullCluster) renewUntil(what string, done func() bool) {
 
 // ctl returns the output of a command of holdfast, whatever its exit code.
 func (c *fullCluster) ctl(args ...string) string {
-	out, _ := exec.Command(holdfast(c.T), append(args, "--endpoints="+c.server.endpoint)...).CombinedOutput()
+	out, _ := limitedCommand(c.T, holdfast(c.T), append(args, "--endpoints="+c.server.endpoint)...).CombinedOutput()
 	return string(out)
 }
 

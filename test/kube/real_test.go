@@ -55,8 +55,9 @@ func startKubeAPIServer(t *testing.T, endpoint string, flags ...string) (kubectl
 	server.Dir, server.Args = dir, append(server.Args, flags...)
 	t.Cleanup(must(launch.StartLogged(server, dir+"/log")).Kill)
 	kubectl = func(args ...string) ([]byte, error) {
-		c := exec.Command("kubectl", append([]string{"--kubeconfig=" + os.DevNull, "--cache-dir=" + dir + "/cache", "--server=https://" + address,
-			"--certificate-authority=" + dir + "/apiserver.crt", "--token=test"}, args...)...)
+		common := []string{"--kubeconfig=" + os.DevNull, "--cache-dir=" + dir + "/cache", "--server=https://" + address,
+			"--certificate-authority=" + dir + "/apiserver.crt", "--token=test"}
+		c := limitedCommand(t, "kubectl", append(common, args...)...)
 		var failure strings.Builder
 		c.Stderr = &failure
 		out, err := c.Output()

@@ -101,11 +101,10 @@ func startCommand(t *testing.T, command func(data, client, peer string) []string
 	s.command = command(filepath.Join(dir, "data"), client, peer)
 	s.start()
 	t.Cleanup(func() {
-		s.process.Close()
 		if t.Failed() {
-			log, _ := os.ReadFile(s.log)
-			t.Logf("the server's log ends with:\n%s", log[max(0, len(log)-4096):])
+			t.Log(s.endAndDescribe())
 		}
+		s.process.Close()
 	})
 	return s
 }

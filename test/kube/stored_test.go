@@ -1,7 +1,6 @@
 package kube
 
 import (
-	"os/exec"
 	"strings"
 	"testing"
 
@@ -43,7 +42,8 @@ func TestDecodeStoredObjects(t *testing.T) {
 		"get /registry/podtemplates/shop/web": `# Encrypted by kube-apiserver with the provider aescbc:v1 and the key "first".`,
 		"history /registry/pods/shop/web":     "\n    image: example.com/web:1\n",
 	} {
-		out, err := exec.Command(binary, append(strings.Fields(command), "--endpoints", s.endpoint, "--decode")...).CombinedOutput()
+		args := append(strings.Fields(command), "--endpoints", s.endpoint, "--decode")
+		out, err := limitedCommand(t, binary, args...).CombinedOutput()
 		if err != nil || !strings.Contains(string(out), want) || strings.Contains(string(out), "managedFields") {
 			t.Errorf("%s: %v, want %q and no managed fields in\n%s", command, err, want, out)
 		}
