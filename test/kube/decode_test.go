@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"reflect"
 	"regexp"
+	"strings"
 	"testing"
 	"time"
 
@@ -50,6 +51,12 @@ func filler(seed int64) *randfill.Filler {
 // TestDecodeEveryKind stores random objects of each built-in kind with Kubernetes' own encoder. What "get --decode"
 // prints must be what Kubernetes writes as JSON.
 func TestDecodeEveryKind(t *testing.T) {
+	t.Run("random", func(t *testing.T) { decodeEveryKind(t, rand.Int64()) })
+	// A Workload is recursive. With this seed its lists have 34 levels.
+	t.Run("deep", func(t *testing.T) { decodeEveryKind(t, 706) })
+}
+
+func decodeEveryKind(t *testing.T, seed int64) {
 	binary := holdfast(t)
 	s := startHoldfast(t, binary)
 	client, err := dial(s.endpoint)
@@ -60,7 +67,6 @@ func TestDecodeEveryKind(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()
 
-	seed := rand.Int64()
 	fill, codec := filler(seed), protobuf.NewSerializer(scheme.Scheme, scheme.Scheme)
 	var want []any
 	for _, kind := range storedKinds() {
@@ -90,9 +96,27 @@ func TestDecodeEveryKind(t *testing.T) {
 		t.Fatalf("seed %d: %d objects, want %d", seed, len(got), len(want))
 	}
 	for i := range want {
-		if diff := cmp.Diff(want[i], got[i]); diff != "" {
+		if diff := difference(want[i], got[i]); diff != "" {
 			t.Fatalf("seed %d, %s (-Kubernetes +Holdfast):\n%s", seed, storedKinds()[i/2], diff)
 		}
+	}
+}
+
+// difference shows how two parsed documents differ, or returns "". It compares them as JSON text, because the time that
+// cmp.Diff takes for values grows exponentially with the depth of their lists, even if they are equal.
+func difference(want, got any) string {
+	return cmp.Diff(string(must(json.MarshalIndent(want, "", " "))), string(must(json.MarshalIndent(got, "", " "))))
+}
+
+func TestDifferenceOfDeepLists(t *testing.T) {
+	nested := func(leaf string) any {
+		return withoutNulls(t, []byte(strings.Repeat("[", 60)+leaf+strings.Repeat("]", 60)))
+	}
+	if d := difference(nested(`1`), nested(`1`)); d != "" {
+		t.Errorf("equal lists differ:\n%s", d)
+	}
+	if difference(nested(`1`), nested(`"1"`)) == "" {
+		t.Error("a number and a string do not differ")
 	}
 }
 

@@ -3,8 +3,6 @@ package kube
 import (
 	"strings"
 	"testing"
-
-	diff "github.com/google/go-cmp/cmp"
 )
 
 // TestDecodeStoredObjects compares "get --decode" of what a real kube-apiserver has stored with "kubectl get -o yaml".
@@ -34,7 +32,7 @@ func TestDecodeStoredObjects(t *testing.T) {
 			delete(object.(map[string]any)["metadata"].(map[string]any), "resourceVersion")
 		}
 		got := decoded(t, binary, s.endpoint, "/registry/"+prefix+"/", "--prefix", "--show-managed-fields")
-		if d := diff.Diff(want, got); d != "" || len(want) == 0 {
+		if d := difference(want, got); d != "" || len(want) == 0 {
 			t.Errorf("%d %s (-kubectl +Holdfast):\n%s", len(want), resource, d)
 		}
 	}
