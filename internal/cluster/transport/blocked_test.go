@@ -7,6 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"holdfast/internal/testkit/memnet"
 )
 
@@ -47,6 +49,28 @@ func (c filteredConn) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
+// Close does not reach the peer either, once the connection is dropped.
+func (c filteredConn) Close() error {
+	if c.firewall.forgotten.Load() {
+		return c.SetDeadline(time.Now())
+	}
+	return c.Conn.Close()
+}
+
+// slowestRoundTrip returns the recent 99th percentile of the round trips to a peer, on which doctor relies.
+func slowestRoundTrip(t *testing.T, p *peer) time.Duration {
+	registry := prometheus.NewRegistry()
+	registry.MustRegister(p.metrics.roundTrip.(prometheus.Collector))
+	families, err := registry.Gather()
+	for _, f := range families {
+		if f.GetName() == "holdfast_recent_peer_round_trip_p99_seconds" {
+			return time.Duration(f.Metric[0].Gauge.GetValue() * float64(time.Second))
+		}
+	}
+	t.Fatalf("the round trips are not reported: %v", err)
+	return 0
+}
+
 // A connection whose packets are dropped is replaced about 6 s after its last answer. A follower has no leader
 // meanwhile, and a lease of 10 s has little more than that left when its renewal is due.
 func TestSilentConnectionIsReplaced(t *testing.T) {
@@ -54,7 +78,7 @@ func TestSilentConnectionIsReplaced(t *testing.T) {
 		name     string
 		closed   bool
 		dialTime time.Duration
-		within   time.Duration
+		within   time.Duration // without the peer's wait for the old connection
 	}{
 		{"the peer's port is blocked", true, 0, 6250 * time.Millisecond},
 		{"only the connection is lost", false, 0, 6050 * time.Millisecond},
@@ -81,8 +105,12 @@ func TestSilentConnectionIsReplaced(t *testing.T) {
 				}
 
 				eventually(t, "the peer answers again", func() bool { return lastAnswer().After(before) })
-				if took := lastAnswer().Sub(before); took > c.within || took < a.limits.DeadAfter {
+				took := lastAnswer().Sub(before)
+				if took > c.within+lastMessagesTime || took < a.limits.DeadAfter {
 					t.Errorf("the next answer came after %v", took)
+				}
+				if slowest := slowestRoundTrip(t, p); slowest >= lastMessagesTime {
+					t.Errorf("the wait for the old connection counts as a round trip of %v", slowest)
 				}
 				if reverse := a.UsesReverseConns(2); reverse != c.closed {
 					t.Errorf("it uses reverse connections: %t", reverse)

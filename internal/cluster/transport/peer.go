@@ -131,9 +131,13 @@ func (p *peer) setOutbound(connected bool) {
 // recordProbe records the answer to a probe on the urgent link. sent is the time of the probe by our
 // clock, and wall the time of the answer by the peer's clock.
 func (p *peer) recordProbe(sent time.Time, roundTrip time.Duration, wall time.Time) {
-	p.metrics.roundTrip.Observe(roundTrip.Seconds())
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	// The peer reads a connection only after it has waited for the one that it replaces: see awaitLastMessages.
+	// So the first answer on such a connection says nothing about the network.
+	if reconnected := p.mu.answered.IsZero() && !p.mu.heard.IsZero(); !reconnected {
+		p.metrics.roundTrip.Observe(roundTrip.Seconds())
+	}
 	p.mu.answered = time.Now()
 	p.mu.heard = p.mu.answered
 	p.mu.clock.add(wall.Sub(sent.Add(roundTrip/2)), roundTrip)
