@@ -5,6 +5,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 releases=(
+	caed660f # 0.5.0
 	e5d433a # 0.4.0
 	358af87 # 0.3.0, the later build
 	a856bc7 # 0.3.0
