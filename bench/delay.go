@@ -9,6 +9,8 @@ import (
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"holdfast/internal/testkit/launch"
 )
 
 // Cloud disks and networks are slower than a local disk and the loopback interface. The delays here are added outside
@@ -86,7 +88,7 @@ func holdCalls(fd uintptr, hold func(*callNotice, time.Time)) {
 
 // startRelay passes connections on to target, and adds roundTrip to each round trip. The caller closes the listener.
 func startRelay(target string, roundTrip time.Duration) (net.Listener, error) {
-	address, err := freeAddress()
+	address, err := launch.FreeAddress()
 	if err != nil {
 		return nil, err
 	}

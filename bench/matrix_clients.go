@@ -16,6 +16,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
+
+	"holdfast/internal/testkit/launch"
 )
 
 // Each client of the matrix puts and gets in turn, keeps the lease of the key lease/NAME alive, and watches the keys
@@ -60,7 +62,7 @@ http {
 // startClients starts the proxies and all of matrixClients.
 func (r *matrixRun) startClients(ctx context.Context, holdfast string) error {
 	all, hit := r.endpoints(), r.hit
-	address, err := freeAddress()
+	address, err := launch.FreeAddress()
 	config := filepath.Join(r.dir, "nginx.conf")
 	if err := errors.Join(err, os.WriteFile(config, fmt.Appendf(nil, nginxConfig, strings.Join(all, "; server "), address), 0o600)); err != nil {
 		return err
@@ -69,7 +71,7 @@ func (r *matrixRun) startClients(ctx context.Context, holdfast string) error {
 	if err != nil {
 		return err
 	}
-	if address, err = freeAddress(); err != nil {
+	if address, err = launch.FreeAddress(); err != nil {
 		return err
 	}
 	proxy, err := r.startProgram(ctx, "proxy", address, holdfast, "grpc-proxy", "start", "--endpoints="+strings.Join(all, ","), "--listen-addr="+address)

@@ -19,6 +19,8 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"holdfast/internal/testkit/launch"
 )
 
 // A place has the data directory, the addresses and the cluster of a server.
@@ -49,7 +51,7 @@ type server struct {
 const startTimeout = 5 * time.Minute
 
 // launch starts a cluster of one server with the directory dir, and does not wait for it.
-func launch(s system, dir string, i *identity) (*server, error) {
+func launchOne(s system, dir string, i *identity) (*server, error) {
 	v, err := locate(s, dir, "default")
 	if err != nil {
 		return nil, err
@@ -60,11 +62,11 @@ func launch(s system, dir string, i *identity) (*server, error) {
 
 // locate chooses the addresses of a new server.
 func locate(s system, dir, name string) (*server, error) {
-	client, err := freeAddress()
+	client, err := launch.FreeAddress()
 	if err != nil {
 		return nil, err
 	}
-	peer, err := freeAddress()
+	peer, err := launch.FreeAddress()
 	if err != nil {
 		return nil, err
 	}
@@ -140,7 +142,7 @@ func start(ctx context.Context, s system, dir string, i *identity) (*server, err
 	if err := os.RemoveAll(dir); err != nil {
 		return nil, err
 	}
-	v, err := launch(s, dir, i)
+	v, err := launchOne(s, dir, i)
 	if err != nil {
 		return nil, err
 	}
