@@ -21,8 +21,9 @@
 //	    Clients are distributed evenly over the members, unless the row says otherwise.
 //	B7  At a constant rate, a latency includes the time since the operation was due, so a stall
 //	    affects all operations that were due during it.
-//	B8  Every row reports the figures of both systems, their ratio, and the mark in marks.json. If
-//	    a figure is missing, its mark is open, and the report has the reason.
+//	B8  Every row reports the figures of both systems, their ratio, and its marks. A broken bound
+//	    (bounds.go) fails the run, and a missed goal (goals.json) is printed. If a figure of the other
+//	    system is missing, the mark is open, and the report has the reason.
 //	B9  Rows of Kubernetes do the work of three apiservers for the objects of a number of nodes.
 //	    Writes are due at fixed times, and the values are compressible and have the sizes of real
 //	    objects. If 600 writes of a kind are pending, further ones wait in the generator, and this
@@ -219,10 +220,7 @@ func run(args []string) error {
 			return errors.Join(err, report.writeTable(os.Stderr))
 		}
 	}
-	if s.json {
-		return report.writeJSON(os.Stdout)
-	}
-	return report.writeTable(os.Stdout)
+	return report.conclude(os.Stdout)
 }
 
 // rowsOfFlags has the patterns of the rows that use a flag. Other flags apply to all rows.

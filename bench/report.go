@@ -2,8 +2,8 @@ package main
 
 import (
 	"cmp"
-	_ "embed"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -12,39 +12,6 @@ import (
 	"strings"
 	"text/tabwriter"
 )
-
-//go:embed marks.json
-var marksFile []byte
-
-// fdatasyncMetric is the metric of put-1 with which its latency is compared.
-const fdatasyncMetric = "fdatasync 4 KiB p50"
-
-// A mark is the target for a metric of a row: a ratio to etcd, a value, or a rule.
-type mark struct {
-	Row          string  `json:"row"`
-	Metric       string  `json:"metric"`
-	Ratio        float64 `json:"ratio,omitempty"`        // maximum
-	RatioAtLeast float64 `json:"ratioAtLeast,omitempty"` // minimum
-	Value        float64 `json:"value,omitempty"`        // maximum, in the unit of the metric
-	ValueAtLeast float64 `json:"valueAtLeast,omitempty"` // minimum
-	Rule         string  `json:"rule,omitempty"`
-}
-
-// singlePutMark is the rule for the latency of a single client's put.
-const singlePutMark = "1.5 x fdatasync + 0.1 ms"
-
-func readMarks(content []byte) ([]mark, error) {
-	var marks []mark
-	if err := json.Unmarshal(content, &marks); err != nil {
-		return nil, fmt.Errorf("marks.json: %w", err)
-	}
-	for _, m := range marks {
-		if m.Rule != "" && m.Rule != singlePutMark {
-			return nil, fmt.Errorf("marks.json: the bench does not know how to hold %q", m.Rule)
-		}
-	}
-	return marks, nil
-}
 
 // A line is a metric of a row, with the medians of the repetitions.
 type line struct {
@@ -58,7 +25,10 @@ type line struct {
 	OverFloor float64 `json:"overFloor,omitempty"` // ratio to the floor
 	Mark      string  `json:"mark,omitempty"`
 	Reached   *bool   `json:"reached,omitempty"`
-	Open      string  `json:"open,omitempty"` // the reason if the mark cannot be checked
+	Open      string  `json:"open,omitempty"`   // the reason if the mark cannot be checked
+	Broken    string  `json:"broken,omitempty"` // the bound that is not kept, and its page
+
+	marks int // how many it was compared with
 }
 
 type report struct {
@@ -68,6 +38,7 @@ type report struct {
 	Repeats int      `json:"repeats"`
 	Peer    string   `json:"peer"` // the system that Holdfast is compared with
 
+	settings  settings
 	order     []line
 	marks     []mark // those that came with figures
 	timelines []timeline
@@ -80,7 +51,8 @@ func newReport(s settings, dir string, systems []system) *report {
 	return &report{
 		Machine: fmt.Sprintf("%d processors, Linux %s, %s, data in %s", runtime.NumCPU(), strings.TrimSpace(string(host)), runtime.Version(), dir),
 		Command: append([]string{"bench"}, os.Args[1:]...), Scale: s.scale, Repeats: s.repeats,
-		Peer: systems[1].name, values: map[string][]float64{}, open: map[string]string{},
+		settings: s,
+		Peer:     systems[1].name, values: map[string][]float64{}, open: map[string]string{},
 	}
 }
 
@@ -104,7 +76,7 @@ func (r *report) add(row string, system system, figures []figure) {
 
 // leaveOut marks the row as not measured.
 func (r *report) leaveOut(row string) error {
-	marks, err := readMarks(marksFile)
+	marks, err := readMarks(goalsFile)
 	for _, m := range marks {
 		if m.Row == row {
 			r.order = append(r.order, line{Row: row, Metric: m.Metric})
@@ -116,11 +88,11 @@ func (r *report) leaveOut(row string) error {
 
 // lines computes the medians and ratios, and compares them with the marks.
 func (r *report) lines() ([]line, error) {
-	marks, err := readMarks(marksFile)
+	marks, err := readMarks(goalsFile)
 	if err != nil {
 		return nil, err
 	}
-	marks = append(marks, r.marks...)
+	marks = slices.Concat(bounds(r.settings), marks, r.marks)
 	var lines []line
 	for _, l := range r.order {
 		ours, other := key(l.Row, l.Metric, "holdfast"), key(l.Row, l.Metric, r.Peer)
@@ -132,19 +104,8 @@ func (r *report) lines() ([]line, error) {
 			l.OverFloor = l.Holdfast / l.Floor
 		}
 		for _, m := range marks {
-			if m.Row != l.Row || m.Metric != l.Metric {
-				continue
-			}
-			l.hold(m, median(r.values[key(l.Row, fdatasyncMetric, "holdfast")]))
-			switch {
-			case len(r.values[ours]) == 0:
-				l.leaveOpen(cmp.Or(r.open[ours], "no figure of holdfast"))
-			case m.compares() && len(r.values[other]) == 0:
-				l.leaveOpen("no figure of " + r.Peer)
-			case m.compares() && r.open[other] != "":
-				l.leaveOpen(r.open[other])
-			case r.open[ours] != "" && !*l.Reached:
-				l.leaveOpen(r.open[ours])
+			if m.Row == l.Row && m.Metric == l.Metric {
+				r.compare(&l, m)
 			}
 		}
 		if l.Open == "" && l.Mark == "" {
@@ -155,37 +116,68 @@ func (r *report) lines() ([]line, error) {
 	return lines, nil
 }
 
-// compares reports whether a mark needs the figure of the other system.
-func (m mark) compares() bool { return m.Ratio > 0 || m.RatioAtLeast > 0 }
+// compare adds the result of one mark to a line.
+func (r *report) compare(l *line, m mark) {
+	demand, reached := m.hold(*l, median(r.values[key(l.Row, fdatasyncMetric, "holdfast")]))
+	if m.page != "" {
+		demand = "bound " + demand
+	}
+	l.Mark = strings.TrimPrefix(l.Mark+"; "+demand, "; ")
+	l.marks++
 
-// leaveOpen replaces the result by a reason why the mark is open.
-func (l *line) leaveOpen(why string) { l.Reached, l.Open = nil, why }
+	ours, other := key(l.Row, l.Metric, "holdfast"), key(l.Row, l.Metric, r.Peer)
+	switch {
+	case len(r.values[ours]) == 0:
+		l.Open = cmp.Or(r.open[ours], "no figure of holdfast")
+	case m.compares() && len(r.values[other]) == 0:
+		l.Open = "no figure of " + r.Peer
+	case m.compares() && r.open[other] != "":
+		l.Open = r.open[other]
+	case !reached && m.page != "":
+		l.Broken = fmt.Sprintf("the %s of %s", demand, m.page)
+	case !reached && r.open[ours] != "":
+		l.Open = r.open[ours]
+	}
+	if m.everyRun && m.page != "" {
+		for _, value := range r.values[ours] {
+			if _, kept := m.hold(line{Holdfast: value}, 0); !kept {
+				reached = false
+				l.Broken = fmt.Sprintf("the %s of %s", demand, m.page)
+			}
+		}
+	}
+	reached = reached && (l.Reached == nil || *l.Reached)
+	if l.Reached = &reached; l.Open != "" {
+		l.Reached = nil
+	}
+}
 
-// hold compares a line with its mark. fdatasync is in ms.
-func (l *line) hold(m mark, fdatasync float64) {
-	var words []string
-	reached := true
-	demand := func(ok bool, format string, args ...any) {
-		words = append(words, fmt.Sprintf(format, args...))
-		reached = reached && ok
+// conclude prints the report, and returns the result of the run.
+func (r *report) conclude(w io.Writer) error {
+	write := r.writeTable
+	if r.settings.json {
+		write = r.writeJSON
 	}
-	if m.Ratio > 0 {
-		demand(l.Ratio <= m.Ratio, "ratio <= %.2f", m.Ratio)
+	return errors.Join(write(w), r.checkBounds())
+}
+
+// checkBounds returns an error for each bound that is broken, or whose row has run without yielding its figure.
+func (r *report) checkBounds() error {
+	lines, err := r.lines()
+	ran := map[string]bool{}
+	for _, l := range lines {
+		values := r.values[key(l.Row, l.Metric, "holdfast")]
+		ran[l.Row] = ran[l.Row] || len(values) > 0
+		if l.Broken != "" {
+			err = errors.Join(err, fmt.Errorf("%s, %s: %.4g %s breaks %s", l.Row, l.Metric, values, l.Unit, l.Broken))
+		}
 	}
-	if m.RatioAtLeast > 0 {
-		demand(l.Ratio >= m.RatioAtLeast, "ratio >= %.2f", m.RatioAtLeast)
+	for _, m := range bounds(r.settings) {
+		if m.page != "" && ran[m.Row] && len(r.values[key(m.Row, m.Metric, "holdfast")]) == 0 {
+			err = errors.Join(err, fmt.Errorf("%s, %s: there is no figure for this bound", m.Row, m.Metric))
+		}
 	}
-	if m.Value > 0 {
-		demand(l.Holdfast <= m.Value, "<= %g %s", m.Value, l.Unit)
-	}
-	if m.ValueAtLeast > 0 {
-		demand(l.Holdfast >= m.ValueAtLeast, ">= %g %s", m.ValueAtLeast, l.Unit)
-	}
-	if m.Rule != "" {
-		most := 1.5*fdatasync + 0.1
-		demand(l.Holdfast <= most, "<= %.3f ms (%s)", most, m.Rule)
-	}
-	l.Mark, l.Reached = strings.Join(words, ", "), &reached
+	return err
 }
 
 func (r *report) writeJSON(w io.Writer) error {
@@ -214,6 +206,8 @@ func (r *report) writeTable(w io.Writer) error {
 	for _, l := range lines {
 		verdict := ""
 		switch {
+		case l.Broken != "":
+			verdict = "BROKEN"
 		case l.Reached != nil && *l.Reached:
 			verdict = "reached"
 		case l.Reached != nil:
@@ -241,7 +235,8 @@ func (r *report) writeTable(w io.Writer) error {
 	if err := t.Flush(); err != nil {
 		return err
 	}
-	fmt.Fprintf(w, "\n%d marks reached, %d missed, %d open\n", verdicts["reached"], verdicts["MISSED"], verdicts["open"])
+	fmt.Fprintf(w, "\n%d marks reached, %d missed, %d open; %d bounds broken\n",
+		verdicts["reached"], verdicts["MISSED"], verdicts["open"], verdicts["BROKEN"])
 	for _, l := range lines {
 		if l.Open != "" {
 			fmt.Fprintf(w, "%s, %s: %s\n", l.Row, l.Metric, l.Open)

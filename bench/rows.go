@@ -15,7 +15,7 @@ type figure struct {
 	value        float64
 	// open is the reason why the value cannot be compared with a mark, or "".
 	open string
-	// ratioMark is the highest ratio to etcd that is wanted, for a figure without a mark in marks.json, or 0.
+	// ratioMark is the highest ratio to etcd that is wanted, for a figure without a mark in goals.json, or 0.
 	ratioMark float64
 }
 

@@ -116,15 +116,13 @@ func smoke(t *testing.T, s settings, systems []system, names string) []line {
 		if l.Row == "members-put" && l.Metric == "cpu/op" && l.Floor <= 0 {
 			t.Errorf("%s, %s: the floor has %v", l.Row, l.Metric, l.Floor)
 		}
-		if l.Mark != "" {
-			marked++
-		}
+		marked += l.marks
 	}
-	marks, err := readMarks(marksFile)
+	marks, err := readMarks(goalsFile)
 	if err != nil {
 		t.Fatal(err)
 	}
-	marks = slices.DeleteFunc(append(marks, report.marks...), func(m mark) bool {
+	marks = slices.DeleteFunc(slices.Concat(bounds(s), marks, report.marks), func(m mark) bool {
 		leftOut := floods[len(s.scale.Careless.floods(clusterSize)):]
 		return !slices.ContainsFunc(some, func(r row) bool { return r.name == m.Row }) ||
 			slices.ContainsFunc(leftOut, func(f flood) bool {

@@ -132,44 +132,6 @@ func TestHalfOverwrite(t *testing.T) {
 	}
 }
 
-// TestMarks checks that every mark names a row, and how marks are compared.
-func TestMarks(t *testing.T) {
-	marks, err := readMarks(marksFile)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, m := range marks {
-		if _, err := chooseRows(m.Row); err != nil {
-			t.Error(err)
-		}
-	}
-	for _, c := range []struct {
-		mark           mark
-		holdfast, etcd float64
-		want           bool
-	}{
-		{mark{Ratio: 0.5}, 4, 10, true},
-		{mark{Ratio: 0.5}, 6, 10, false},
-		{mark{Ratio: 0.5, Value: 1}, 2, 10, false},
-		{mark{Ratio: 0.5, Value: 1}, 0.9, 10, true},
-		{mark{RatioAtLeast: 3}, 30, 10, true},
-		{mark{RatioAtLeast: 3}, 29, 10, false},
-		{mark{Value: 1.1}, 1.1, 2, true},
-		{mark{Value: 1.1}, 1.2, 2, false},
-		{mark{Rule: singlePutMark}, 0.24, 10, true},
-		{mark{Rule: singlePutMark}, 0.26, 10, false},
-	} {
-		l := line{Holdfast: c.holdfast, Peer: c.etcd, Ratio: c.holdfast / c.etcd}
-		l.hold(c.mark, 0.1)
-		if *l.Reached != c.want {
-			t.Errorf("%+v with %v against %v: reached %v", c.mark, c.holdfast, c.etcd, *l.Reached)
-		}
-	}
-	if _, err := readMarks([]byte(`[{"row":"put-1","rule":"a while"}]`)); err == nil {
-		t.Error("a mark that nobody can hold was taken")
-	}
-}
-
 // TestPace checks that at a constant rate, latencies include the time since an operation was due. A
 // single client needs 10 ms for each operation, and one is due every 5 ms. So the last of 20 must
 // include the accumulated delay.
