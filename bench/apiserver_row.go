@@ -14,6 +14,10 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"holdfast/bench/kubeobject"
+	"holdfast/bench/stats"
+	"holdfast/bench/usage"
 )
 
 const (
@@ -47,7 +51,7 @@ func realAPIServer(ctx context.Context, t *trial) ([]figure, error) {
 	if err := a.call(ctx, http.MethodPost, "/api/v1/namespaces", `{"metadata":{"name":"bench"}}`); err != nil {
 		return nil, err
 	}
-	before, err := settleAll(ctx, c.pids(), t.scale.Settle)
+	before, err := usage.SettleAll(ctx, c.pids(), t.scale.Settle)
 	if err != nil {
 		return nil, err
 	}
@@ -66,7 +70,7 @@ func realAPIServer(ctx context.Context, t *trial) ([]figure, error) {
 	if err != nil {
 		return nil, err
 	}
-	after, err := settleAll(ctx, c.pids(), t.scale.Settle)
+	after, err := usage.SettleAll(ctx, c.pids(), t.scale.Settle)
 	if err != nil {
 		return nil, err
 	}
@@ -86,10 +90,10 @@ func realAPIServer(ctx context.Context, t *trial) ([]figure, error) {
 	}
 	return []figure{
 		{metric: "pods created", unit: "/s", value: float64(pods) / creating.Seconds()},
-		{metric: "update p50", unit: "ms", value: milliseconds(percentile(latencies, 0.5))},
-		{metric: "update p99", unit: "ms", value: milliseconds(percentile(latencies, 0.99))},
+		{metric: "update p50", unit: "ms", value: stats.Milliseconds(stats.Percentile(latencies, 0.5))},
+		{metric: "update p99", unit: "ms", value: stats.Milliseconds(stats.Percentile(latencies, 0.99))},
 		{metric: "restart", unit: "s", value: restart.Seconds()},
-		{metric: "cpu/write", unit: "µs", value: microseconds(cpu) / float64(2*pods)},
+		{metric: "cpu/write", unit: "µs", value: stats.Microseconds(cpu) / float64(2*pods)},
 		{metric: "store", unit: "MB", value: float64(stored) / 1e6},
 		{metric: "store against values", unit: "x", value: float64(stored) / float64(written)},
 	}, nil
@@ -127,8 +131,8 @@ func (v *server) podBytes(ctx context.Context) (written, stored int64, err error
 		return 0, 0, err
 	}
 	defer conn.Close()
-	kv, prefix := pb.NewKVClient(conn), podKind.prefix()
-	latest, err := kv.Range(ctx, &pb.RangeRequest{Key: []byte(prefix), RangeEnd: []byte(endOf(prefix))})
+	kv, prefix := pb.NewKVClient(conn), kubeobject.Pod.Prefix()
+	latest, err := kv.Range(ctx, &pb.RangeRequest{Key: []byte(prefix), RangeEnd: []byte(kubeobject.EndOf(prefix))})
 	if err != nil {
 		return 0, 0, err
 	}
@@ -137,7 +141,8 @@ func (v *server) podBytes(ctx context.Context) (written, stored int64, err error
 		written, created = written+int64(len(pod.Value)), max(created, pod.CreateRevision)
 	}
 	// If kube-apiserver has compacted the first versions, they are not in the store either.
-	first, _ := kv.Range(ctx, &pb.RangeRequest{Key: []byte(prefix), RangeEnd: []byte(endOf(prefix)), Revision: created})
+	first, _ := kv.Range(ctx, &pb.RangeRequest{Key: []byte(prefix), RangeEnd: []byte(kubeobject.EndOf(prefix)),
+		Revision: created})
 	for _, pod := range first.GetKvs() {
 		written += int64(len(pod.Value))
 	}
@@ -148,17 +153,18 @@ func (v *server) podBytes(ctx context.Context) (written, stored int64, err error
 	if !v.system.ours {
 		folder = "member/snap"
 	}
-	stored, err = diskBytes(filepath.Join(v.dir, folder))
+	stored, err = usage.DiskBytes(filepath.Join(v.dir, folder))
 	return written, stored, err
 }
 
 func podName(n int) string {
-	return fmt.Sprintf("%s-%08x-%05x", workloads[n/podsPerWorkload%len(workloads)], uint32(placeOf(n/podsPerWorkload)>>32), n)
+	return fmt.Sprintf("%s-%08x-%05x", kubeobject.Workloads[n/podsPerWorkload%len(kubeobject.Workloads)],
+		uint32(placeOf(n/podsPerWorkload)>>32), n)
 }
 
 func randomHex(r *rand.Rand, digits int) string {
 	b := make([]byte, digits)
-	hexadecimal(b, r.Uint64(), 1)
+	kubeobject.Hexadecimal(b, r.Uint64(), 1)
 	return string(b)
 }
 
@@ -166,7 +172,7 @@ func randomHex(r *rand.Rand, digits int) string {
 func podContainers(n int) (names, images []string, workload *rand.Rand) {
 	r := rand.New(rand.NewPCG(uint64(n/podsPerWorkload), 0))
 	for i := range 1 + r.IntN(3) {
-		name := workloads[(n/podsPerWorkload+7*i)%len(workloads)]
+		name := kubeobject.Workloads[(n/podsPerWorkload+7*i)%len(kubeobject.Workloads)]
 		names, images = append(names, name), append(images, fmt.Sprintf("registry.example.com/%s@sha256:%s", name, randomHex(r, 64)))
 	}
 	return names, images, r
@@ -179,7 +185,9 @@ func podManifest(n int) string {
 	for i, name := range names {
 		var env []string
 		for e := range 2 + r.IntN(12) {
-			env = append(env, fmt.Sprintf(`{"name":"%s_%d","value":%q}`, strings.ToUpper(workloads[r.IntN(len(workloads))]), e, randomHex(r, 4+r.IntN(28))))
+			env = append(env, fmt.Sprintf(`{"name":"%s_%d","value":%q}`,
+				strings.ToUpper(kubeobject.Workloads[r.IntN(len(kubeobject.Workloads))]), e, randomHex(r,
+					4+r.IntN(28))))
 		}
 		containers = append(containers, fmt.Sprintf(`{"name":%q,"image":%q,"env":[%s],"ports":[{"containerPort":%d}],
 			"resources":{"requests":{"cpu":"%dm","memory":"%dMi"}},"readinessProbe":{"httpGet":{"path":"/readyz","port":8080}},

@@ -9,9 +9,12 @@ import (
 	"sync/atomic"
 	"time"
 
-	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"holdfast/bench/stats"
 )
 
 // The application of the rows fault-* is etcd's Go client with all endpoints and default settings.
@@ -172,6 +175,6 @@ func applicationFigures(all, late []result, sessions []session) []figure {
 		{metric: "served", unit: "%", value: served(all)},
 		{metric: "served after 3 s", unit: "%", value: served(late)},
 		{metric: "leases kept", unit: "%", value: 100 * float64(kept) / float64(len(sessions))},
-		{metric: "watch behind, longest", unit: "ms", value: milliseconds(behind)},
+		{metric: "watch behind, longest", unit: "ms", value: stats.Milliseconds(behind)},
 	}
 }

@@ -9,6 +9,8 @@ import (
 
 	"go.etcd.io/etcd/api/v3/authpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"holdfast/bench/usage"
 )
 
 // authenticatedPuts compares the puts of a user with those without authentication on the same
@@ -28,7 +30,7 @@ func authenticatedPuts(ctx context.Context, t *trial) ([]figure, error) {
 	defer conn.Close()
 	auth := pb.NewAuthClient(conn)
 	each := func(ctx context.Context) (float64, error) {
-		if _, err := settle(ctx, v.pid(), t.scale.Settle); err != nil {
+		if _, err := usage.Settle(ctx, v.pid(), t.scale.Settle); err != nil {
 			return 0, err
 		}
 		c, err := t.cost(ctx, v, overwrites(100, t.scale.Operations, keys))

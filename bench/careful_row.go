@@ -7,6 +7,9 @@ import (
 	"syscall"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"holdfast/bench/stats"
+	"holdfast/bench/usage"
 )
 
 // careful measures how one client delays others: with careless requests, and with floods of writes.
@@ -29,7 +32,7 @@ func longestWaits(ctx context.Context, t *trial) ([]figure, error) {
 	defer v.stop(syscall.SIGKILL)
 	var figures []figure
 	err = t.besideCareless(ctx, []*server{v}, func(l careless, waits carefulWaits) error {
-		f := figure{metric: "beside " + l.name, unit: "ms", value: milliseconds(waits.longest)}
+		f := figure{metric: "beside " + l.name, unit: "ms", value: stats.Milliseconds(waits.longest)}
 		switch {
 		case waits.err != nil && t.system.ours:
 			return waits.err
@@ -88,7 +91,7 @@ func (t *trial) besideOne(ctx context.Context, members []*server, c *carelessCli
 			return worst, err
 		}
 	}
-	if _, err := settle(ctx, c.v.pid(), t.scale.Settle); err != nil {
+	if _, err := usage.Settle(ctx, c.v.pid(), t.scale.Settle); err != nil {
 		return worst, err
 	}
 	for _, v := range members {

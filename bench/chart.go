@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"holdfast/bench/stats"
 )
 
 // Each row has a panel of the chart. Its lines lie in this area, in pixels, whose height covers 1 ms to 10 s on a
@@ -73,7 +75,8 @@ font-family="sans-serif" font-size="13" fill="#333">
 func chartX(share float64) float64 { return chartLeft + share*(chartRight-chartLeft) }
 
 func chartY(d time.Duration) float64 {
-	return chartBottom - min(max(math.Log10(milliseconds(d)), 0), chartDecades)/chartDecades*(chartBottom-chartTop)
+	return chartBottom - min(max(math.Log10(stats.Milliseconds(d)), 0),
+		chartDecades)/chartDecades*(chartBottom-chartTop)
 }
 
 // axes returns the title, the grid and the events of a panel.

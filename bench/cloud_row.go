@@ -9,6 +9,9 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"holdfast/bench/stats"
+	"holdfast/bench/usage"
 )
 
 // The delays of the rows members-put-1 and members-get-1, unless flags set them.
@@ -59,25 +62,26 @@ func cloudPuts(ctx context.Context, t *trial) ([]figure, error) {
 		syncs <- struct{}{} // the servers have the same filter, so it works
 		return errors.Join(<-synced, network.ping())
 	}
-	before, err := settleAll(ctx, c.pids(), t.scale.Settle)
+	before, err := usage.SettleAll(ctx, c.pids(), t.scale.Settle)
 	if err != nil {
 		return nil, err
 	}
 	if _, err := l.run(ctx, c.members[0]); err != nil {
 		return nil, fmt.Errorf("%w\n%s", err, c.members[0].logTail())
 	}
-	after, err := settleAll(ctx, c.pids(), t.scale.Settle)
+	after, err := usage.SettleAll(ctx, c.pids(), t.scale.Settle)
 	if err != nil {
 		return nil, err
 	}
-	latency, sync, roundTrip := percentile(latencies, 0.5), percentile(disk.took, 0.5), percentile(network.took, 0.5)
+	latency, sync, roundTrip := stats.Percentile(latencies, 0.5), stats.Percentile(disk.took,
+		0.5), stats.Percentile(network.took, 0.5)
 	return []figure{
-		{metric: "cpu/op", unit: "µs", value: microseconds(spent(before, after)) / float64(l.operations)},
-		{metric: "latency p50", unit: "ms", value: milliseconds(latency)},
-		{metric: "latency p99", unit: "ms", value: milliseconds(percentile(latencies, 0.99))},
-		{metric: "one sync", unit: "ms", value: milliseconds(sync)},
-		{metric: "one round trip", unit: "ms", value: milliseconds(roundTrip)},
-		{metric: "beyond these", unit: "ms", value: milliseconds(max(latency-sync-roundTrip, time.Microsecond))},
+		{metric: "cpu/op", unit: "µs", value: stats.Microseconds(usage.Spent(before, after)) / float64(l.operations)},
+		{metric: "latency p50", unit: "ms", value: stats.Milliseconds(latency)},
+		{metric: "latency p99", unit: "ms", value: stats.Milliseconds(stats.Percentile(latencies, 0.99))},
+		{metric: "one sync", unit: "ms", value: stats.Milliseconds(sync)},
+		{metric: "one round trip", unit: "ms", value: stats.Milliseconds(roundTrip)},
+		{metric: "beyond these", unit: "ms", value: stats.Milliseconds(max(latency-sync-roundTrip, time.Microsecond))},
 	}, nil
 }
 
@@ -120,12 +124,13 @@ func cloudGets(ctx context.Context, t *trial) ([]figure, error) {
 			return nil, err
 		}
 	}
-	latency, local, roundTrip := percentile(latencies[false], 0.5), percentile(latencies[true], 0.5), percentile(network.took, 0.5)
+	latency, local, roundTrip := stats.Percentile(latencies[false], 0.5), stats.Percentile(latencies[true],
+		0.5), stats.Percentile(network.took, 0.5)
 	return []figure{
-		{metric: "latency p50", unit: "ms", value: milliseconds(latency)},
-		{metric: "latency p99", unit: "ms", value: milliseconds(percentile(latencies[false], 0.99))},
-		{metric: "serializable p50", unit: "ms", value: milliseconds(local)},
-		{metric: "one round trip", unit: "ms", value: milliseconds(roundTrip)},
+		{metric: "latency p50", unit: "ms", value: stats.Milliseconds(latency)},
+		{metric: "latency p99", unit: "ms", value: stats.Milliseconds(stats.Percentile(latencies[false], 0.99))},
+		{metric: "serializable p50", unit: "ms", value: stats.Milliseconds(local)},
+		{metric: "one round trip", unit: "ms", value: stats.Milliseconds(roundTrip)},
 		{metric: "round trips", unit: "x", value: float64(max(latency-local, time.Microsecond)) / float64(roundTrip)},
 	}, nil
 }

@@ -7,6 +7,9 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"holdfast/bench/stats"
+	"holdfast/bench/usage"
 )
 
 // compact compacts at the current revision and returns it.
@@ -50,7 +53,7 @@ func compaction(ctx context.Context, t *trial) ([]figure, error) {
 	if err != nil {
 		return nil, err
 	}
-	if _, err := settle(ctx, v.pid(), t.scale.Settle); err != nil {
+	if _, err := usage.Settle(ctx, v.pid(), t.scale.Settle); err != nil {
 		return nil, err
 	}
 	steady := overwrites(200, t.scale.paced(steadyPutsPerSecond), keys)
@@ -75,12 +78,13 @@ func compaction(ctx context.Context, t *trial) ([]figure, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w\n%s", err, v.logTail())
 	}
-	calm, busy := percentile(before.latencies, 0.99), percentile(meanwhile.latencies, 0.99)
+	calm, busy := stats.Percentile(before.latencies, 0.99), stats.Percentile(meanwhile.latencies, 0.99)
 	return []figure{
 		{metric: "compaction", unit: "s", value: took.Seconds()},
-		{metric: "put p99 before", unit: "ms", value: milliseconds(calm)},
-		{metric: "put p99 meanwhile", unit: "ms", value: milliseconds(busy)},
-		{metric: "longest put meanwhile", unit: "ms", value: milliseconds(percentile(meanwhile.latencies, 1))},
+		{metric: "put p99 before", unit: "ms", value: stats.Milliseconds(calm)},
+		{metric: "put p99 meanwhile", unit: "ms", value: stats.Milliseconds(busy)},
+		{metric: "longest put meanwhile", unit: "ms",
+			value: stats.Milliseconds(stats.Percentile(meanwhile.latencies, 1))},
 		{metric: "p99 against before", unit: "x", value: float64(busy) / float64(calm)},
 	}, v.stop(syscall.SIGTERM)
 }

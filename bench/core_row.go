@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"holdfast/bench/usage"
 )
 
 // fullCore is the share of time for which a core must be busy to count as fully used. This includes
@@ -49,7 +51,7 @@ func oneCore(ctx context.Context, t *trial) (figures []figure, err error) {
 	if err := keepTo(cpuSetOf(cores[1])); err != nil {
 		return nil, err
 	}
-	if _, err := settle(ctx, v.pid(), t.scale.Settle); err != nil {
+	if _, err := usage.Settle(ctx, v.pid(), t.scale.Settle); err != nil {
 		return nil, err
 	}
 	// With fewer clients, all of them sometimes wait for the disk, and the core is idle.
@@ -58,14 +60,14 @@ func oneCore(ctx context.Context, t *trial) (figures []figure, err error) {
 	var before time.Duration
 	l.connected = func() (err error) {
 		began = time.Now()
-		before, err = idleTime(cores[0])
+		before, err = usage.IdleTime(cores[0])
 		return err
 	}
 	o, err := l.run(ctx, v)
 	if err != nil {
 		return nil, fmt.Errorf("%w\n%s", err, v.logTail())
 	}
-	after, err := idleTime(cores[0])
+	after, err := usage.IdleTime(cores[0])
 	if err != nil {
 		return nil, err
 	}

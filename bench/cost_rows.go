@@ -7,18 +7,21 @@ import (
 	"io"
 	"math"
 	"math/rand/v2"
-	"os"
 	"slices"
 	"strings"
 	"syscall"
 	"time"
 
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/types/known/emptypb"
+
 	"go.etcd.io/etcd/api/v3/authpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/server/v3/etcdserver/api/v3election/v3electionpb"
 	"go.etcd.io/etcd/server/v3/etcdserver/api/v3lock/v3lockpb"
-	"google.golang.org/grpc"
-	"google.golang.org/protobuf/types/known/emptypb"
+
+	"holdfast/bench/stats"
+	"holdfast/bench/usage"
 )
 
 // costGroup has the rows that look for work which costs more than on etcd.
@@ -194,36 +197,28 @@ func costs(workloads []workload, divisor int, sizes []int) func(context.Context,
 				figures = append(figures, some...)
 			}
 		}
-		peak, err := peakBytes(v.pid())
+		peak, err := usage.PeakBytes(v.pid())
 		return append(figures, figure{metric: "memory, peak", unit: "MiB", value: float64(peak) / (1 << 20)}), err
 	}
 }
 
 // measure returns the server's CPU time and disk writes for a workload, with the background work that follows it.
 func (d *dataset) measure(w workload) ([]figure, error) {
-	before, err := cpuTime(d.v.pid())
-	wroteBefore, err2 := writtenBytes(d.v.pid())
+	before, err := usage.CPUTime(d.v.pid())
+	wroteBefore, err2 := usage.WrittenBytes(d.v.pid())
 	times, until := 0, before+min(time.Second/2, d.t.scale.Settle/10)
 	for now := before; err == nil && (times < w.times || w.times == often && now < until); times++ {
 		if err = w.do(d); err == nil {
-			now, err = cpuTime(d.v.pid())
+			now, err = usage.CPUTime(d.v.pid())
 		}
 	}
-	after, err3 := settle(d.ctx, d.v.pid(), d.t.scale.Settle)
-	wrote, err4 := writtenBytes(d.v.pid())
+	after, err3 := usage.Settle(d.ctx, d.v.pid(), d.t.scale.Settle)
+	wrote, err4 := usage.WrittenBytes(d.v.pid())
 	return []figure{
-		{metric: "cpu, " + w.name, unit: "ms", value: milliseconds(after-before) / float64(times), ratioMark: w.mark},
+		{metric: "cpu, " + w.name, unit: "ms", value: stats.Milliseconds(after-before) / float64(times),
+			ratioMark: w.mark},
 		{metric: "written, " + w.name, unit: "kB", value: float64(wrote-wroteBefore) / 1000 / float64(times)},
 	}, errors.Join(err, err2, err3, err4)
-}
-
-// writtenBytes returns how much a process has written to disks.
-func writtenBytes(pid int) (bytes int64, err error) {
-	content, err := os.ReadFile(fmt.Sprintf("/proc/%d/io", pid))
-	if err == nil {
-		bytes, err = parseStatus(content, "write_bytes:")
-	}
-	return bytes >> 10, err // parseStatus takes the number for KiB
 }
 
 func costKey(prefix string, i int) []byte { return fmt.Appendf(nil, "%s%016x", prefix, placeOf(i)) }

@@ -10,6 +10,10 @@ import (
 	"syscall"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"holdfast/bench/kubeobject"
+	"holdfast/bench/stats"
+	"holdfast/bench/usage"
 )
 
 // startEncryptedPair starts two single members, of which one has an encrypted data directory, and writes keys.
@@ -34,7 +38,8 @@ func (t *trial) encryptedCost(ctx context.Context, keys int, metric string, l lo
 	if err != nil {
 		return nil, err
 	}
-	return against(metric, "µs", with, without, func(o turn) float64 { return microseconds(o.leader) / float64(l.operations) }), nil
+	return against(metric, "µs", with, without,
+		func(o turn) float64 { return stats.Microseconds(o.leader) / float64(l.operations) }), nil
 }
 
 func encryptedPuts(ctx context.Context, t *trial) ([]figure, error) {
@@ -55,7 +60,7 @@ func encryptedReads(ctx context.Context, t *trial) ([]figure, error) {
 	}
 	defer p.kill()
 	fill := load{clients: 20, operations: pods, do: func(ctx context.Context, kv api, _ *rand.Rand, n int) error {
-		_, err := kv.Put(ctx, &pb.PutRequest{Key: podKind.key(n), Value: podKind.value(nil, n, 0)})
+		_, err := kv.Put(ctx, &pb.PutRequest{Key: kubeobject.Pod.Key(n), Value: kubeobject.Pod.Value(nil, n, 0)})
 		return err
 	}}
 	read := load{clients: 1, operations: 1, do: func(ctx context.Context, kv api, _ *rand.Rand, _ int) error {
@@ -85,7 +90,7 @@ func encryptedReads(ctx context.Context, t *trial) ([]figure, error) {
 			if err := v.stop(syscall.SIGTERM); err != nil {
 				return nil, err
 			}
-			if bytes[i], err = diskBytes(filepath.Join(v.dir, "store-1")); err != nil {
+			if bytes[i], err = usage.DiskBytes(filepath.Join(v.dir, "store-1")); err != nil {
 				return nil, err
 			}
 			if _, err := v.again(ctx); err != nil {
@@ -98,7 +103,8 @@ func encryptedReads(ctx context.Context, t *trial) ([]figure, error) {
 			turns[i] = append(turns[i], one)
 		}
 	}
-	return append(against("cpu/everything", "ms", turns[0], turns[1], func(o turn) float64 { return milliseconds(o.leader) }),
+	return append(against("cpu/everything", "ms", turns[0], turns[1],
+		func(o turn) float64 { return stats.Milliseconds(o.leader) }),
 		figure{metric: "store", unit: "MB", value: float64(bytes[0]) / 1e6},
 		figure{metric: "store against without", unit: "x", value: float64(bytes[0]) / float64(bytes[1])}), nil
 }

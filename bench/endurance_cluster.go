@@ -10,9 +10,12 @@ import (
 	"sync"
 	"time"
 
-	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"holdfast/bench/kubeobject"
 )
 
 // enduranceRetention replaces the hour of history that install.md recommends.
@@ -123,7 +126,7 @@ func (d *deployment) addUsers(ctx context.Context) error {
 	step := func(_ any, failure error) { err = errors.Join(err, failure) }
 	step(c.RoleAdd(ctx, "root"))
 	step(c.RoleAdd(ctx, "app"))
-	step(c.RoleGrantPermission(ctx, "app", "/", endOf("/"), clientv3.PermissionType(clientv3.PermReadWrite)))
+	step(c.RoleGrantPermission(ctx, "app", "/", kubeobject.EndOf("/"), clientv3.PermissionType(clientv3.PermReadWrite)))
 	for user, role := range map[string]string{"root": "root", "bench": "root", "app": "app"} {
 		step(c.UserAdd(ctx, user, user))
 		step(c.UserGrantRole(ctx, user, role))

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"text/tabwriter"
 	"time"
+
+	"holdfast/bench/stats"
 )
 
 const (
@@ -31,7 +33,7 @@ var resources = []resource{
 	{"memory, MB", 16, func(_, now reading, i int) float64 { return float64(now.members[i].memory) / 1e6 }},
 	{"descriptors", 20, func(_, now reading, i int) float64 { return float64(now.members[i].descriptors) }},
 	{"CPU per request, µs", 0, func(before, now reading, i int) float64 {
-		return microseconds(now.members[i].cpu-before.members[i].cpu) / float64(max(1, now.served-before.served))
+		return stats.Microseconds(now.members[i].cpu-before.members[i].cpu) / float64(max(1, now.served-before.served))
 	}},
 }
 
@@ -122,7 +124,7 @@ func (r *enduranceRun) judge() error {
 func trend(values []float64, slack float64) (thirds [3]float64, rising bool) {
 	const step = 1.07
 	for i := range thirds {
-		thirds[i] = median(values[i*len(values)/3 : (i+1)*len(values)/3])
+		thirds[i] = stats.Median(values[i*len(values)/3 : (i+1)*len(values)/3])
 	}
 	return thirds, thirds[1] > step*thirds[0] && thirds[2] > step*thirds[1] && thirds[2]-thirds[0] > slack
 }
@@ -142,7 +144,7 @@ func (r *enduranceRun) figures() []enduranceFigure {
 	}
 	for member, role := range roles {
 		for _, what := range resources {
-			usual := median(r.steady(what, member))
+			usual := stats.Median(r.steady(what, member))
 			figures = append(figures, enduranceFigure{role + "'s " + what.name, usual, what.slack})
 		}
 	}

@@ -10,6 +10,8 @@ import (
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"holdfast/bench/kubeobject"
 )
 
 // A ledger has the acknowledged state of the keys with one prefix. One goroutine writes them.
@@ -84,7 +86,7 @@ func (l *ledger) record(key string, value []byte, revision int64) {
 func (l *ledger) verify(ctx context.Context, kv clientv3.KV) error {
 	count := 0
 	for from, more := l.prefix, true; more; {
-		page, err := kv.Get(ctx, from, clientv3.WithRange(endOf(l.prefix)), clientv3.WithLimit(50))
+		page, err := kv.Get(ctx, from, clientv3.WithRange(kubeobject.EndOf(l.prefix)), clientv3.WithLimit(50))
 		if err != nil {
 			return err
 		}

@@ -9,9 +9,12 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/concurrency"
-	"golang.org/x/sync/errgroup"
+
+	"holdfast/bench/kubeobject"
 )
 
 // A writePattern is one way to write. Its live data stops growing within the first gigabyte of the whole load.
@@ -37,17 +40,19 @@ var writePatterns = []writePattern{
 		// Few of the keys are hot.
 		return int(100 * r.Float64() * r.Float64() * r.Float64()), randomBytes(10_000 + r.IntN(90_000)), -1
 	}},
-	{podKind.prefix(), 6, 0.075, podKind.valueBytes(), true, func(n int, r *rand.Rand) (int, []byte, int) {
-		// A pod replaces the oldest one, and gets three updates on average.
-		pod, deleted := n/4, n/4-200
-		if n%4 != 0 {
-			pod, deleted = max(0, pod-r.IntN(200)), -1
-		}
-		return pod, podKind.value(nil, pod, time.Duration(n)*time.Second), deleted
-	}},
-	{leaseKind.prefix(), 6, 0.005, leaseKind.valueBytes(), true, func(n int, _ *rand.Rand) (int, []byte, int) {
-		return n % 200, leaseKind.value(nil, n%200, time.Duration(n)*time.Second), -1
-	}},
+	{kubeobject.Pod.Prefix(), 6, 0.075, kubeobject.Pod.ValueBytes(), true,
+		func(n int, r *rand.Rand) (int, []byte, int) {
+			// A pod replaces the oldest one, and gets three updates on average.
+			pod, deleted := n/4, n/4-200
+			if n%4 != 0 {
+				pod, deleted = max(0, pod-r.IntN(200)), -1
+			}
+			return pod, kubeobject.Pod.Value(nil, pod, time.Duration(n)*time.Second), deleted
+		}},
+	{kubeobject.Lease.Prefix(), 6, 0.005, kubeobject.Lease.ValueBytes(), true,
+		func(n int, _ *rand.Rand) (int, []byte, int) {
+			return n % 200, kubeobject.Lease.Value(nil, n%200, time.Duration(n)*time.Second), -1
+		}},
 }
 
 // randomBytes returns a value that has nothing in common with any other. Parts of noise would share a dictionary.
@@ -172,7 +177,7 @@ func (l *enduranceLoad) visit(ctx context.Context) error {
 	// A holder may lose its lease during a fault. So it writes and reads the key only while it is the owner.
 	const holderKey = "/holder"
 	n := int(l.visits.Add(1))
-	event := clientv3.OpPut(string(eventKind.key(n)), string(eventKind.value(nil, n, 0)),
+	event := clientv3.OpPut(string(kubeobject.Event.Key(n)), string(kubeobject.Event.Value(nil, n, 0)),
 		clientv3.WithLease(session.Lease()))
 	_, err = client.Txn(ctx).If(mutex.IsOwner()).Then(clientv3.OpPut(holderKey, mutex.Key()), event).Commit()
 	if err != nil {

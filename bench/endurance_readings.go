@@ -12,6 +12,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"holdfast/bench/usage"
 )
 
 const readingInterval = 2 * time.Second
@@ -116,7 +118,7 @@ func (d *deployment) read(member int) (m memberReading, err error) {
 		stores = []string{filepath.Join(v.dir, "member", "snap", "db")}
 	}
 	for _, store := range stores {
-		bytes, err := diskBytes(store)
+		bytes, err := usage.DiskBytes(store)
 		if err != nil {
 			return m, err
 		}
@@ -125,10 +127,10 @@ func (d *deployment) read(member int) (m memberReading, err error) {
 	if m.store == 0 {
 		return m, fmt.Errorf("there is no store in %s", v.dir)
 	}
-	if m.memory, err = residentBytes(v.pid()); err != nil {
+	if m.memory, err = usage.ResidentBytes(v.pid()); err != nil {
 		return m, err
 	}
-	if m.cpu, err = cpuTime(v.pid()); err != nil {
+	if m.cpu, err = usage.CPUTime(v.pid()); err != nil {
 		return m, err
 	}
 	descriptors, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", v.pid()))

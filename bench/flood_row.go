@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+
+	"holdfast/bench/stats"
 )
 
 // floodResult is what a flood has done to a light client.
@@ -34,8 +36,9 @@ func besideFloods(ctx context.Context, t *trial) (figures []figure, err error) {
 				return nil, fmt.Errorf("beside %s: %w", scene, err)
 			}
 			figures = append(figures,
-				figure{metric: "p99 beside " + scene, unit: "ms", value: milliseconds(percentile(r.waits, 0.99))},
-				figure{metric: "put after " + scene, unit: "ms", value: milliseconds(r.after)})
+				figure{metric: "p99 beside " + scene, unit: "ms",
+					value: stats.Milliseconds(stats.Percentile(r.waits, 0.99))},
+				figure{metric: "put after " + scene, unit: "ms", value: stats.Milliseconds(r.after)})
 		}
 	}
 	return figures, nil

@@ -5,6 +5,8 @@ import (
 	"os"
 	"testing"
 	"time"
+
+	"holdfast/bench/stats"
 )
 
 // TestFloods runs the floods of the row careful as subtests, so that -run can select one. No put of the light client
@@ -28,7 +30,8 @@ func TestFloods(t *testing.T) {
 					t.Fatal(err)
 				}
 				t.Logf("p50 %v, p99 %v, afterwards %v; %d calls of the flood succeeded",
-					percentile(r.waits, 0.5).Round(time.Millisecond), percentile(r.waits, 0.99).Round(time.Millisecond),
+					stats.Percentile(r.waits, 0.5).Round(time.Millisecond), stats.Percentile(r.waits,
+						0.99).Round(time.Millisecond),
 					r.after.Round(time.Millisecond), r.accepted)
 				if r.failure != nil {
 					t.Errorf("the light client's error is %v", r.failure)

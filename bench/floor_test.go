@@ -10,6 +10,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"holdfast/bench/kubeobject"
 )
 
 // TestFloorWork checks that the floor omits no work: every member logs each write, and sends events
@@ -34,7 +36,8 @@ func TestFloorWork(t *testing.T) {
 		defer conn.Close()
 		w, err := pb.NewWatchClient(conn).Watch(t.Context())
 		if err == nil {
-			err = w.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: []byte(podKind.prefix()), PrevKv: i > 0}}})
+			pods := &pb.WatchCreateRequest{Key: []byte(kubeobject.Pod.Prefix()), PrevKv: i > 0}
+			err = w.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: pods}})
 		}
 		if err == nil {
 			_, err = w.Recv()
@@ -45,7 +48,7 @@ func TestFloorWork(t *testing.T) {
 		watches, clients = append(watches, w), append(clients, pb.NewKVClient(conn))
 	}
 	for n, s := range []step{create, update, remove} {
-		request, txn := objectWrite{step: s, kind: podKind, revision: int64(n)}.appendTo(nil), &pb.TxnRequest{}
+		request, txn := objectWrite{step: s, kind: kubeobject.Pod, revision: int64(n)}.appendTo(nil), &pb.TxnRequest{}
 		if err := proto.Unmarshal(request, txn); err != nil {
 			t.Fatal(err)
 		}
@@ -63,8 +66,10 @@ func TestFloorWork(t *testing.T) {
 				t.Fatalf("write %d at member %d: %v, %v", n, i, r, err)
 			}
 			e := r.Events[0]
-			if (e.Type == mvccpb.DELETE) != (s == remove) || e.Kv.ModRevision != a.Header.Revision || !bytes.Equal(e.Kv.Key, podKind.key(0)) ||
-				!bytes.Equal(e.Kv.Value, txn.Success[0].GetRequestPut().GetValue()) || (len(e.PrevKv.GetValue()) == podKind.valueBytes()) != (i > 0 && s != create) {
+			if (e.Type == mvccpb.DELETE) != (s == remove) || e.Kv.ModRevision != a.Header.Revision ||
+				!bytes.Equal(e.Kv.Key, kubeobject.Pod.Key(0)) ||
+				!bytes.Equal(e.Kv.Value, txn.Success[0].GetRequestPut().GetValue()) ||
+				(len(e.PrevKv.GetValue()) == kubeobject.Pod.ValueBytes()) != (i > 0 && s != create) {
 				t.Errorf("write %d at member %d: the event is %.300v", n, i, e)
 			}
 			if log, err := os.ReadFile(filepath.Join(c.members[i].dir, "log")); err != nil || !bytes.Contains(log, logged) {

@@ -10,6 +10,9 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"holdfast/bench/stats"
+	"holdfast/bench/usage"
 )
 
 const (
@@ -57,7 +60,7 @@ func follow(ctx context.Context, t *trial) ([]figure, error) {
 		return nil, fmt.Errorf("%w\n%s", err, v.logTail())
 	}
 	copied := time.Since(began)
-	peak, err := peakBytes(v.pid())
+	peak, err := usage.PeakBytes(v.pid())
 	if err != nil {
 		return nil, err
 	}
@@ -80,12 +83,12 @@ func follow(ctx context.Context, t *trial) ([]figure, error) {
 	return []figure{
 		copying,
 		{metric: "peak memory", unit: "MiB", value: float64(peak) / (1 << 20)},
-		{metric: "source's put p99", unit: "ms", value: milliseconds(alone)},
+		{metric: "source's put p99", unit: "ms", value: stats.Milliseconds(alone)},
 		{metric: "source's put p99 against alone", unit: "x", value: float64(followed) / float64(alone)},
-		{metric: "lag p50", unit: "ms", value: milliseconds(percentile(lags, 0.5))},
-		{metric: "lag p99", unit: "ms", value: milliseconds(percentile(lags, 0.99))},
-		{metric: "writes stopped", unit: "ms", value: milliseconds(held)},
-		{metric: "longest put meanwhile", unit: "ms", value: milliseconds(longest)},
+		{metric: "lag p50", unit: "ms", value: stats.Milliseconds(stats.Percentile(lags, 0.5))},
+		{metric: "lag p99", unit: "ms", value: stats.Milliseconds(stats.Percentile(lags, 0.99))},
+		{metric: "writes stopped", unit: "ms", value: stats.Milliseconds(held)},
+		{metric: "longest put meanwhile", unit: "ms", value: stats.Milliseconds(longest)},
 	}, v.stop(syscall.SIGTERM)
 }
 
@@ -97,9 +100,9 @@ func putP99(ctx context.Context, v *server, l load) (time.Duration, error) {
 		if err != nil {
 			return 0, fmt.Errorf("%w\n%s", err, v.logTail())
 		}
-		all = append(all, float64(percentile(o.latencies, 0.99)))
+		all = append(all, float64(stats.Percentile(o.latencies, 0.99)))
 	}
-	return time.Duration(median(all)), nil
+	return time.Duration(stats.Median(all)), nil
 }
 
 // lags returns how long after its request at the source each change arrives at a watcher of the follower.
@@ -161,5 +164,5 @@ func (t *trial) cutOver(ctx context.Context, v *server, l load) (held, longest t
 	if r.err != nil {
 		return 0, 0, fmt.Errorf("follow cutover: %w\n%s", r.err, r.said)
 	}
-	return answer.HeldNanoseconds, percentile(o.latencies, 1), nil
+	return answer.HeldNanoseconds, stats.Percentile(o.latencies, 1), nil
 }

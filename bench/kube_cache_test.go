@@ -8,6 +8,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"holdfast/bench/kubeobject"
 )
 
 // TestWatchCache checks when a waiting get asks for progress: at once, then every 100 ms, and not if the cache has the revision.
@@ -32,10 +34,11 @@ func TestWatchCache(t *testing.T) {
 
 // TestEventRevision checks that the first bytes of an event are enough for its revision.
 func TestEventRevision(t *testing.T) {
-	for k := range kinds {
+	for k := range kubeobject.Kinds {
 		for _, e := range []*mvccpb.Event{
-			{Kv: &mvccpb.KeyValue{Key: k.key(1), CreateRevision: 1 << 39, ModRevision: 1 << 40, Version: 3, Value: k.value(nil, 1, 0)}},
-			{Type: mvccpb.DELETE, Kv: &mvccpb.KeyValue{Key: k.key(1), ModRevision: 1 << 40}},
+			{Kv: &mvccpb.KeyValue{Key: k.Key(1), CreateRevision: 1 << 39, ModRevision: 1 << 40, Version: 3,
+				Value: k.Value(nil, 1, 0)}},
+			{Type: mvccpb.DELETE, Kv: &mvccpb.KeyValue{Key: k.Key(1), ModRevision: 1 << 40}},
 		} {
 			b, err := proto.Marshal(e)
 			if got := eventRevision(b[:min(len(b), sampleBytes)]); err != nil || got != 1<<40 {

@@ -1,13 +1,19 @@
 package main
 
+import (
+	"holdfast/bench/kubeobject"
+	"holdfast/bench/stats"
+)
+
 // distribution returns figures with percentiles of durations.
-func distribution(what string, h *histogram) []figure {
+func distribution(what string, h *stats.Histogram) []figure {
 	var figures []figure
 	for _, p := range []struct {
 		name  string
 		share float64
 	}{{"p50", 0.5}, {"p99", 0.99}, {"p99.9", 0.999}, {"longest", 1}} {
-		figures = append(figures, figure{metric: what + " " + p.name, unit: "ms", value: milliseconds(h.percentile(p.share))})
+		figures = append(figures,
+			figure{metric: what + " " + p.name, unit: "ms", value: stats.Milliseconds(h.Percentile(p.share))})
 	}
 	return figures
 }
@@ -18,14 +24,14 @@ const writesInTime = "writes begun"
 
 // figures returns the figures of all writes together and of each kind.
 func (p *kubeWriter) figures() []figure {
-	var all histogram
+	var all stats.Histogram
 	due, begun := 0, 0
 	var byKind []figure
 	for k, f := range p.flows {
-		all.merge(&f.latencies)
+		all.Merge(&f.latencies)
 		due += f.before(p.length)
 		begun += f.next
-		byKind = append(byKind, distribution(kind(k).String(), &f.latencies)...)
+		byKind = append(byKind, distribution(kubeobject.Kind(k).String(), &f.latencies)...)
 	}
 	figures := distribution("write", &all)
 	figures = append(figures,
@@ -44,4 +50,6 @@ func (p *kubeWriter) written() int {
 }
 
 // grown returns the increase in the number of pods.
-func (p *kubeWriter) grown() int { return p.flows[podKind].creates - p.flows[podKind].deletes }
+func (p *kubeWriter) grown() int {
+	return p.flows[kubeobject.Pod].creates - p.flows[kubeobject.Pod].deletes
+}

@@ -9,6 +9,9 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"holdfast/bench/kubeobject"
+	"holdfast/bench/stats"
 )
 
 // kubeGets performs the consistent gets of Kubernetes 1.38. Each reads the revision of the store, and waits until the
@@ -21,7 +24,7 @@ type kubeGets struct {
 	watches *kubeWatches
 
 	// pods and quiet have the durations at the followers, or at the only member.
-	pods, quiet histogram
+	pods, quiet stats.Histogram
 }
 
 // run performs the gets that are due within length. Those that cannot begin by then count as if they had waited until the end.
@@ -32,7 +35,7 @@ func (g *kubeGets) run(ctx context.Context, length time.Duration) error {
 	group.SetLimit(mostWaiting)
 	began := time.Now()
 	for n := 0; n < g.before(length) && ctx.Err() == nil; n++ {
-		apiserver, watched, durations := n%apiservers, int(podKind), &g.pods
+		apiserver, watched, durations := n%apiservers, int(kubeobject.Pod), &g.pods
 		if n%writesPerPod == 0 {
 			watched, durations = len(busyTypes)+n/writesPerPod%(watchedTypes-len(busyTypes)), &g.quiet
 		}
@@ -43,7 +46,7 @@ func (g *kubeGets) run(ctx context.Context, length time.Duration) error {
 				err = g.get(ctx, apiserver, watched, n)
 			}
 			if apiserver > 0 || g.members == 1 {
-				durations.add(time.Since(due))
+				durations.Add(time.Since(due))
 			}
 			return err
 		})
@@ -55,7 +58,7 @@ func (g *kubeGets) run(ctx context.Context, length time.Duration) error {
 func (g *kubeGets) get(ctx context.Context, apiserver, watched, n int) error {
 	revision, err := g.read(ctx, apiserver, []byte(strings.TrimSuffix(watchedPrefixes[watched], "/")))
 	if err == nil && !g.watches.cache(apiserver, watched).reach(ctx, revision) {
-		_, err = g.read(ctx, apiserver, podKind.key(n/writesPerPod+1))
+		_, err = g.read(ctx, apiserver, kubeobject.Pod.Key(n/writesPerPod+1))
 	}
 	if err != nil {
 		return fmt.Errorf("get an object of %s: %w", watchedPrefixes[watched], err)

@@ -11,6 +11,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"holdfast/bench/kubeobject"
 )
 
 // startPageKeys is the page size of an apiserver that reads all objects from a server without
@@ -73,24 +75,28 @@ func (c *connection) readPages(ctx context.Context, request *pb.RangeRequest) (k
 
 // fillRegistry creates the objects of a cluster and returns their revisions. The result has space
 // for pods that are created during length.
-func (v *server) fillRegistry(ctx context.Context, z kubeSize, length time.Duration) (revisions [kinds][]int64, err error) {
+func (v *server) fillRegistry(
+	ctx context.Context, z kubeSize, length time.Duration,
+) (revisions [kubeobject.Kinds][]int64, err error) {
 	coming := schedule{z.churn}.before(length) + 1
-	revisions[leaseKind], revisions[nodeKind], revisions[podKind] = make([]int64, z.nodes), make([]int64, z.nodes), make([]int64, z.pods+coming)
-	for k, number := range [kinds]int{leaseKind: z.nodes, nodeKind: z.nodes, podKind: z.pods} {
-		k := kind(k)
+	revisions[kubeobject.Lease], revisions[kubeobject.Node], revisions[kubeobject.Pod] = make([]int64,
+		z.nodes), make([]int64, z.nodes), make([]int64, z.pods+coming)
+	for k, number := range [kubeobject.Kinds]int{kubeobject.Lease: z.nodes, kubeobject.Node: z.nodes,
+		kubeobject.Pod: z.pods} {
+		k := kubeobject.Kind(k)
 		if number == 0 {
 			continue
 		}
 		// as many as fit into a message, including their keys
-		together := min(maxMessageBytes/(k.valueBytes()+150), keysTogether)
+		together := min(maxMessageBytes/(k.ValueBytes()+150), keysTogether)
 		l := load{clients: 20, operations: (number + together - 1) / together, do: func(ctx context.Context, kv api, _ *rand.Rand, n int) error {
 			txn := &pb.TxnRequest{}
 			some := revisions[k][n*together : min(number, (n+1)*together)]
 			for i := range some {
 				object := n*together + i
-				put := &pb.PutRequest{Key: k.key(object), Value: k.value(nil, object, time.Since(epoch))}
+				put := &pb.PutRequest{Key: k.Key(object), Value: k.Value(nil, object, time.Since(epoch))}
 				if z.encrypted {
-					scramble(put.Value)
+					kubeobject.Scramble(put.Value)
 				}
 				txn.Success = append(txn.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: put}})
 			}

@@ -10,6 +10,10 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"holdfast/bench/kubeobject"
+	"holdfast/bench/stats"
+	"holdfast/bench/usage"
 )
 
 // kubeGroup is the name of the group of rows with a Kubernetes control plane, and the prefix of
@@ -121,7 +125,9 @@ func kubernetes(z kubeSize, own shape) func(context.Context, *trial) ([]figure, 
 
 // controlPlane runs all apiservers with a cluster that has their objects, and then starts another
 // one.
-func (t *trial) controlPlane(ctx context.Context, c *cluster, z kubeSize, revisions [kinds][]int64) ([]figure, error) {
+func (t *trial) controlPlane(
+	ctx context.Context, c *cluster, z kubeSize, revisions [kubeobject.Kinds][]int64,
+) ([]figure, error) {
 	v := c.members[0] // the leader; memory, disk and the read of everything are its own
 	head, err := v.revision(ctx)
 	if err != nil {
@@ -142,14 +148,15 @@ func (t *trial) controlPlane(ctx context.Context, c *cluster, z kubeSize, revisi
 	var gets *kubeGets
 	if z.throughCache() {
 		p.caches = watches
-		gets = &kubeGets{schedule: p.flows[podKind].schedule, members: len(c.members), conns: p.connections[podKind], watches: watches}
+		gets = &kubeGets{schedule: p.flows[kubeobject.Pod].schedule, members: len(c.members),
+			conns: p.connections[kubeobject.Pod], watches: watches}
 	}
 	// The remaining work for the objects and connections does not count.
-	before, err := settleAll(ctx, c.pids(), t.scale.Settle)
+	before, err := usage.SettleAll(ctx, c.pids(), t.scale.Settle)
 	if err != nil {
 		return nil, err
 	}
-	if err := resetPeak(v.pid()); err != nil {
+	if err := usage.ResetPeak(v.pid()); err != nil {
 		return nil, err
 	}
 	profiled := t.profiledFor(ctx, t.scale.Cluster, c.members)
@@ -160,13 +167,16 @@ func (t *trial) controlPlane(ctx context.Context, c *cluster, z kubeSize, revisi
 	if err := profiled(); err != nil {
 		return nil, err
 	}
-	after, err := settleAll(ctx, c.pids(), t.scale.Settle)
+	after, err := usage.SettleAll(ctx, c.pids(), t.scale.Settle)
 	if err != nil {
 		return nil, err
 	}
-	figures := []figure{{metric: "cpu/write", unit: "µs", value: microseconds(spent(before, after)) / float64(p.written())}}
+	figures := []figure{{metric: "cpu/write", unit: "µs",
+		value: stats.Microseconds(usage.Spent(before, after)) / float64(p.written())}}
 	if len(after) > 1 {
-		figures = append(figures, figure{metric: "cpu/write leader", unit: "µs", value: microseconds(after[0]-before[0]) / float64(p.written())})
+		figures = append(figures,
+			figure{metric: "cpu/write leader", unit: "µs",
+				value: stats.Microseconds(after[0]-before[0]) / float64(p.written())})
 	}
 	figures = append(figures, p.figures()...)
 	if gets != nil {
@@ -193,7 +203,7 @@ func (t *trial) controlPlane(ctx context.Context, c *cluster, z kubeSize, revisi
 	if least := 2*z.nodes + z.pods + p.grown(); keys < least {
 		return nil, fmt.Errorf("an apiserver that starts finds %d objects, and there are at least %d", keys, least)
 	}
-	peak, err := peakBytes(v.pid())
+	peak, err := usage.PeakBytes(v.pid())
 	if err != nil {
 		return nil, err
 	}
@@ -212,7 +222,7 @@ func (t *trial) work(ctx context.Context, v *server, p *kubeWriter, gets *kubeGe
 		return 0, err
 	}
 	defer conn.Close()
-	before, err := cpuTime(os.Getpid())
+	before, err := usage.CPUTime(os.Getpid())
 	if err != nil {
 		return 0, err
 	}
@@ -239,7 +249,7 @@ func (t *trial) work(ctx context.Context, v *server, p *kubeWriter, gets *kubeGe
 	stop()
 	<-compacted
 	took := time.Since(began)
-	after, err := cpuTime(os.Getpid())
+	after, err := usage.CPUTime(os.Getpid())
 	if err != nil {
 		return 0, err
 	}
@@ -254,11 +264,11 @@ func (t *trial) work(ctx context.Context, v *server, p *kubeWriter, gets *kubeGe
 
 // holds returns the memory and disk space of a server.
 func (v *server) holds() ([]figure, error) {
-	resident, err := residentBytes(v.pid())
+	resident, err := usage.ResidentBytes(v.pid())
 	if err != nil {
 		return nil, err
 	}
-	disk, err := diskBytes(v.dir)
+	disk, err := usage.DiskBytes(v.dir)
 	return []figure{
 		{metric: "memory", unit: "MiB", value: float64(resident) / (1 << 20)},
 		{metric: "on disk", unit: "MiB", value: float64(disk) / (1 << 20)},

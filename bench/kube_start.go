@@ -5,6 +5,9 @@ import (
 	"context"
 	"fmt"
 	"time"
+
+	"holdfast/bench/stats"
+	"holdfast/bench/usage"
 )
 
 // starts is the number of sequential starts. It reduces the influence of variations of a few
@@ -25,11 +28,11 @@ func apiserverStarts(z kubeSize) func(context.Context, *trial) ([]figure, error)
 		if _, err := v.fillRegistry(ctx, z, 0); err != nil {
 			return nil, fmt.Errorf("create the objects of %d nodes: %w\n%s", z.nodes, err, v.logTail())
 		}
-		before, err := settleAll(ctx, c.pids(), t.scale.Settle)
+		before, err := usage.SettleAll(ctx, c.pids(), t.scale.Settle)
 		if err != nil {
 			return nil, err
 		}
-		if err := resetPeak(v.pid()); err != nil {
+		if err := usage.ResetPeak(v.pid()); err != nil {
 			return nil, err
 		}
 		profiled := t.profiled(ctx, []*server{v})
@@ -44,11 +47,11 @@ func apiserverStarts(z kubeSize) func(context.Context, *trial) ([]figure, error)
 			}
 			took = append(took, reading)
 		}
-		after, err := cpuTime(v.pid())
+		after, err := usage.CPUTime(v.pid())
 		if err != nil {
 			return nil, err
 		}
-		peak, err := peakBytes(v.pid())
+		peak, err := usage.PeakBytes(v.pid())
 		if err != nil {
 			return nil, err
 		}
@@ -56,8 +59,8 @@ func apiserverStarts(z kubeSize) func(context.Context, *trial) ([]figure, error)
 			return nil, err
 		}
 		return []figure{
-			{metric: "cpu/start", unit: "ms", value: milliseconds(after-before[0]) / starts},
-			{metric: "everything read", unit: "s", value: percentile(took, 0.5).Seconds()},
+			{metric: "cpu/start", unit: "ms", value: stats.Milliseconds(after-before[0]) / starts},
+			{metric: "everything read", unit: "s", value: stats.Percentile(took, 0.5).Seconds()},
 			{metric: "peak memory", unit: "MiB", value: float64(peak) / (1 << 20)},
 		}, nil
 	}

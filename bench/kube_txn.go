@@ -8,6 +8,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"holdfast/bench/kubeobject"
 )
 
 // The field numbers of a transaction and its parts.
@@ -23,7 +25,7 @@ const (
 // the result of objectTxn.
 type objectWrite struct {
 	step     step
-	kind     kind
+	kind     kubeobject.Kind
 	object   int
 	revision int64 // expected revision of the object; 0 if it is created
 	lease    int64
@@ -37,7 +39,7 @@ type objectWrite struct {
 // appendTo appends the encoded transaction. It writes the value directly into b, to avoid
 // allocating and copying values of 10 KB.
 func (w objectWrite) appendTo(b []byte) []byte {
-	key := w.kind.key(w.object)
+	key := w.kind.Key(w.object)
 	keyBytes := protowire.SizeTag(requestKey) + protowire.SizeBytes(len(key))
 
 	compareBytes := protowire.SizeTag(compareTarget) + protowire.SizeVarint(uint64(pb.Compare_MOD)) + keyBytes +
@@ -52,17 +54,17 @@ func (w objectWrite) appendTo(b []byte) []byte {
 		b = appendLength(b, opDeleteRange, keyBytes)
 		b = appendContent(b, requestKey, key)
 	} else {
-		putBytes := keyBytes + protowire.SizeTag(putValue) + protowire.SizeBytes(w.kind.valueBytes())
+		putBytes := keyBytes + protowire.SizeTag(putValue) + protowire.SizeBytes(w.kind.ValueBytes())
 		if w.lease != 0 {
 			putBytes += protowire.SizeTag(putLease) + protowire.SizeVarint(uint64(w.lease))
 		}
 		b = appendLength(b, txnSuccess, protowire.SizeTag(opPut)+protowire.SizeBytes(putBytes))
 		b = appendLength(b, opPut, putBytes)
 		b = appendContent(b, requestKey, key)
-		b = appendLength(b, putValue, w.kind.valueBytes())
-		b = w.kind.value(b, w.object, w.now)
+		b = appendLength(b, putValue, w.kind.ValueBytes())
+		b = w.kind.Value(b, w.object, w.now)
 		if w.encrypted {
-			scramble(b[len(b)-w.kind.valueBytes():])
+			kubeobject.Scramble(b[len(b)-w.kind.ValueBytes():])
 		}
 		if w.lease != 0 {
 			b = appendNumber(b, putLease, uint64(w.lease))

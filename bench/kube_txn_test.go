@@ -8,18 +8,20 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"holdfast/bench/kubeobject"
 )
 
 // TestObjectWrite checks that appendTo encodes the same transaction as objectTxn.
 func TestObjectWrite(t *testing.T) {
-	for k := range kinds {
+	for k := range kubeobject.Kinds {
 		for _, w := range []objectWrite{
 			{step: create, kind: k, object: 7, now: time.Second},
 			{step: create, kind: k, object: 7, lease: 1 << 60, now: time.Second},
 			{step: update, kind: k, object: 1 << 20, revision: 1 << 40, now: time.Hour, read: true},
 			{step: remove, kind: k, object: 0, revision: 2, read: true},
 		} {
-			want := objectTxn(w.kind.key(w.object), w.revision, w.kind.value(nil, w.object, w.now), w.step)
+			want := objectTxn(w.kind.Key(w.object), w.revision, w.kind.Value(nil, w.object, w.now), w.step)
 			if put := want.Success[0].GetRequestPut(); put != nil {
 				put.Lease = w.lease
 			}

@@ -4,12 +4,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"holdfast/bench/kubeobject"
+	"holdfast/bench/stats"
 )
 
 const (
@@ -19,11 +23,28 @@ const (
 	sampleBytes = 256
 )
 
+// watchedTypes is the number of types that an apiserver watches.
+const watchedTypes = 70
+
+// busyTypes are the types whose caches are read constantly. In addition to the kinds above, there
+// is one without writes.
+var busyTypes = []string{kubeobject.Lease.Prefix(), kubeobject.Node.Prefix(), kubeobject.Pod.Prefix(),
+	kubeobject.Event.Prefix(), "/registry/endpointslices/"}
+
+// watchedPrefixes are the prefixes of all watched types. Those of busyTypes are first.
+var watchedPrefixes = func() []string {
+	prefixes := slices.Clone(busyTypes)
+	for i := len(prefixes); i < watchedTypes; i++ {
+		prefixes = append(prefixes, fmt.Sprintf("/registry/stable.example.com/kind-%02d/", i))
+	}
+	return prefixes
+}()
+
 // kubeWatches has the watches of all apiservers. Each has its own connection.
 type kubeWatches struct {
 	watches []*kubeWatch // watchedTypes for each apiserver, those of busyTypes first
 	opened  atomic.Int64
-	delays  histogram // sampled times from when a write was due until its event arrived
+	delays  stats.Histogram // sampled times from when a write was due until its event arrived
 	prevKV  bool
 }
 
@@ -65,7 +86,8 @@ func newKubeWatches(ctx context.Context, c *cluster, from int64, prevKV bool, fa
 
 func (all *kubeWatches) open(v *server, prefix string, from int64, failed func(error)) (*kubeWatch, error) {
 	request, err := proto.Marshal(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{
-		Key: []byte(prefix), RangeEnd: []byte(endOf(prefix)), StartRevision: from, PrevKv: all.prevKV, ProgressNotify: true}}})
+		Key: []byte(prefix), RangeEnd: []byte(kubeobject.EndOf(prefix)), StartRevision: from,
+		PrevKv: all.prevKV, ProgressNotify: true}}})
 	if err != nil {
 		return nil, err
 	}
@@ -113,8 +135,8 @@ func (all *kubeWatches) see(w *kubeWatch, start []byte) {
 		return
 	}
 	if w.elements.Load()%eventsPerSample == 1 {
-		if at, ok := writtenAt(start); ok {
-			all.delays.add(time.Since(epoch) - at)
+		if at, ok := kubeobject.WrittenAt(start); ok {
+			all.delays.Add(time.Since(epoch) - at)
 		}
 	}
 	w.puts.Add(1)
@@ -139,15 +161,15 @@ func (all *kubeWatches) askProgress() {
 
 // complete waits until every apiserver has received each write once. The deletions of events are
 // not compared, because their leases can expire at any time.
-func (all *kubeWatches) complete(ctx context.Context, flows [kinds]*flow) error {
+func (all *kubeWatches) complete(ctx context.Context, flows [kubeobject.Kinds]*flow) error {
 	return await(ctx, func() error {
 		for i, w := range all.watches {
 			want := flow{}
-			if k := i % watchedTypes; k < int(kinds) {
+			if k := i % watchedTypes; k < int(kubeobject.Kinds) {
 				want.puts, want.deletes = flows[k].puts, flows[k].deletes
 			}
 			puts, deletes := int(w.puts.Load()), int(w.deletes.Load())
-			if puts != want.puts || deletes != want.deletes && i%watchedTypes != int(eventKind) {
+			if puts != want.puts || deletes != want.deletes && i%watchedTypes != int(kubeobject.Event) {
 				return fmt.Errorf("apiserver %d has seen %d puts and %d deletions of %s, and there were %d and %d",
 					i/watchedTypes, puts, deletes, watchedPrefixes[i%watchedTypes], want.puts, want.deletes)
 			}

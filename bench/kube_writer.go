@@ -9,6 +9,9 @@ import (
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"holdfast/bench/kubeobject"
+	"holdfast/bench/stats"
 )
 
 // apiservers is the number of apiservers that write and watch.
@@ -37,8 +40,8 @@ const (
 // A kubeWriter performs the writes of all apiservers. A single goroutine uses it, except for
 // answered.
 type kubeWriter struct {
-	connections [kinds][apiservers]*connection
-	flows       [kinds]*flow
+	connections [kubeobject.Kinds][apiservers]*connection
+	flows       [kubeobject.Kinds]*flow
 	leases      *eventLeases
 	encrypted   bool
 	// If caches is not nil, a conflict does not return the object. The next attempt waits for the cache, as in 1.38.
@@ -47,7 +50,7 @@ type kubeWriter struct {
 	noConflicts bool
 	// revisions has the revision of each object by its number. Events have none, because each is
 	// written only once.
-	revisions [kinds][]int64
+	revisions [kubeobject.Kinds][]int64
 	renewed   []time.Duration // time of the last renewal of each node's lease
 	longest   time.Duration   // longest time between two renewals of a lease
 
@@ -75,7 +78,7 @@ type flow struct {
 	plan      func(n int) (step, int) // plan returns the step and the object of the n-th write
 	next      int
 	waiting   int // number of pending writes
-	latencies histogram
+	latencies stats.Histogram
 
 	// Numbers of completed writes. The puts include the creates.
 	creates, puts, deletes int
@@ -107,7 +110,7 @@ func (p *kubeWriter) run(ctx context.Context, length time.Duration, hook func())
 		}
 		for k, f := range p.flows {
 			for last := f.before(length); f.next < last && f.due(f.next) <= now && f.waiting < mostWaiting; f.next++ {
-				if err := p.issue(kind(k), f, now); err != nil {
+				if err := p.issue(kubeobject.Kind(k), f, now); err != nil {
 					return err
 				}
 			}
@@ -147,7 +150,7 @@ func (p *kubeWriter) drain(ctx context.Context) error {
 	waiting := 0
 	for _, f := range p.flows {
 		for n := f.next; n < f.before(p.length); n++ {
-			f.latencies.add(p.length - f.due(n))
+			f.latencies.Add(p.length - f.due(n))
 		}
 		waiting += f.waiting
 	}
@@ -201,7 +204,7 @@ func (p *kubeWriter) proceed(ctx context.Context, now time.Duration) error {
 }
 
 // issue starts the next due write of a flow.
-func (p *kubeWriter) issue(k kind, f *flow, now time.Duration) error {
+func (p *kubeWriter) issue(k kubeobject.Kind, f *flow, now time.Duration) error {
 	var w *kubeWrite
 	if n := len(p.unused); n > 0 {
 		w, p.unused = p.unused[n-1], p.unused[:n-1]
@@ -257,7 +260,7 @@ func (p *kubeWriter) send(w *kubeWrite, now time.Duration) error {
 			revisions[w.object] = busy
 		}
 	}
-	if w.kind == eventKind && w.lease == 0 {
+	if w.kind == kubeobject.Event && w.lease == 0 {
 		var err error
 		if w.lease, err = p.leases.take(); err != nil {
 			return err
@@ -292,7 +295,7 @@ func (p *kubeWriter) settle(w *kubeWrite, now time.Duration) error {
 	if w.code != codes.OK {
 		err := status.Error(w.code, w.message)
 		switch {
-		case w.code == codes.NotFound && w.kind == eventKind:
+		case w.code == codes.NotFound && w.kind == kubeobject.Event:
 			p.leases.drop(w.lease)
 			w.lease = 0
 		case temporary(err):
@@ -313,22 +316,23 @@ func (p *kubeWriter) settle(w *kubeWrite, now time.Duration) error {
 	case err != nil:
 		return err
 	case a.succeeded && w.stale:
-		return fmt.Errorf("%q was written although its revision is %d and not %d", w.kind.key(w.object), w.revision, w.revision-1)
+		return fmt.Errorf("%q was written although its revision is %d and not %d",
+			w.kind.Key(w.object), w.revision, w.revision-1)
 	case !a.succeeded && w.stale:
 		// Like an apiserver, repeat the write with the revision from the cache or from the answer.
 		if p.caches != nil {
 			w.awaits = a.store
 		} else if a.revision != w.revision {
-			return fmt.Errorf("%q has revision %d instead of %d", w.kind.key(w.object), a.revision, w.revision)
+			return fmt.Errorf("%q has revision %d instead of %d", w.kind.Key(w.object), a.revision, w.revision)
 		}
 		p.conflicts++
 		w.stale = false
 		p.again = append(p.again, w)
 		return nil
 	case !a.succeeded && !w.doubtful && w.step == create:
-		return fmt.Errorf("%q is there before it is created", w.kind.key(w.object))
+		return fmt.Errorf("%q is there before it is created", w.kind.Key(w.object))
 	case !a.succeeded && !w.doubtful:
-		return fmt.Errorf("%q has revision %d instead of %d", w.kind.key(w.object), a.revision, w.revision)
+		return fmt.Errorf("%q has revision %d instead of %d", w.kind.Key(w.object), a.revision, w.revision)
 	}
 	// If an earlier attempt was doubtful, a failed comparison shows that it was applied.
 	f := p.flows[w.kind]
@@ -345,7 +349,7 @@ func (p *kubeWriter) settle(w *kubeWrite, now time.Duration) error {
 		revisions[w.object] = a.revision
 	}
 	at := w.answered.Sub(p.began)
-	if w.kind == leaseKind {
+	if w.kind == kubeobject.Lease {
 		p.longest = max(p.longest, at-p.renewed[w.object])
 		p.renewed[w.object] = at
 	}
@@ -356,7 +360,7 @@ func (p *kubeWriter) settle(w *kubeWrite, now time.Duration) error {
 // finish counts a write that has ended at a time.
 func (p *kubeWriter) finish(w *kubeWrite, at time.Duration) {
 	f := p.flows[w.kind]
-	f.latencies.add(at - w.due)
+	f.latencies.Add(at - w.due)
 	f.waiting--
 	p.unused = append(p.unused, w)
 }
@@ -373,14 +377,16 @@ func (p *kubeWriter) close() {
 }
 
 // newKubeWriter connects all apiservers to a cluster whose objects have these revisions.
-func (t *trial) newKubeWriter(ctx context.Context, c *cluster, z kubeSize, revisions [kinds][]int64) (p *kubeWriter, err error) {
+func (t *trial) newKubeWriter(
+	ctx context.Context, c *cluster, z kubeSize, revisions [kubeobject.Kinds][]int64,
+) (p *kubeWriter, err error) {
 	p = &kubeWriter{encrypted: z.encrypted, noConflicts: t.system.floor, revisions: revisions, renewed: make([]time.Duration, z.nodes)}
 	inTurn := func(n int) (step, int) { return update, n % z.nodes }
-	p.flows = [kinds]*flow{
-		leaseKind: {schedule: schedule{z.renewals}, plan: inTurn},
-		nodeKind:  {schedule: schedule{z.statuses}, plan: inTurn},
-		podKind:   {schedule: schedule{writesPerPod * z.churn}, plan: z.podWrite},
-		eventKind: {schedule: schedule{z.events}, plan: func(n int) (step, int) { return create, n }},
+	p.flows = [kubeobject.Kinds]*flow{
+		kubeobject.Lease: {schedule: schedule{z.renewals}, plan: inTurn},
+		kubeobject.Node:  {schedule: schedule{z.statuses}, plan: inTurn},
+		kubeobject.Pod:   {schedule: schedule{writesPerPod * z.churn}, plan: z.podWrite},
+		kubeobject.Event: {schedule: schedule{z.events}, plan: func(n int) (step, int) { return create, n }},
 	}
 	for k := range p.connections {
 		for i := range p.connections[k] {
@@ -391,7 +397,7 @@ func (t *trial) newKubeWriter(ctx context.Context, c *cluster, z kubeSize, revis
 		}
 	}
 	// Events expire after a third of the run, so that as many expire as are created.
-	p.leases, err = newEventLeases(ctx, p.connections[eventKind][0], t.scale.Cluster/3, z.events)
+	p.leases, err = newEventLeases(ctx, p.connections[kubeobject.Event][0], t.scale.Cluster/3, z.events)
 	if err != nil {
 		p.close()
 		return nil, err

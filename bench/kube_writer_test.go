@@ -15,6 +15,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"holdfast/bench/kubeobject"
 )
 
 // A registry is a server that knows the revisions of objects, and nothing of RangeStream.
@@ -142,8 +144,9 @@ func TestKubeWriter(t *testing.T) {
 	due := 0
 	for k, f := range p.flows {
 		due += f.before(length)
-		if n := f.before(length); f.puts+f.deletes != n || f.latencies.count() != n {
-			t.Errorf("of %d writes of a %v %d were done and %d timed", n, kind(k), f.puts+f.deletes, f.latencies.count())
+		if n := f.before(length); f.puts+f.deletes != n || f.latencies.Count() != n {
+			t.Errorf("of %d writes of a %v %d were done and %d timed",
+				n, kubeobject.Kind(k), f.puts+f.deletes, f.latencies.Count())
 		}
 	}
 	if due != 490 || p.written() != due || r.mu.applied != due {
@@ -167,9 +170,10 @@ func TestKubeWriterStalled(t *testing.T) {
 	z := smallCluster
 	z.nodes, z.renewals = 3000, 10_000
 	p := written(t, v, z, length, func() { time.AfterFunc(2*length, func() { close(r.held) }) })
-	f := p.flows[leaseKind]
-	if f.next >= 3000 || f.latencies.count() != 3000 || f.latencies.percentile(1) < length-50*time.Millisecond {
-		t.Errorf("%d renewals of 3000 began, %d are timed, the longest with %v", f.next, f.latencies.count(), f.latencies.percentile(1))
+	f := p.flows[kubeobject.Lease]
+	if f.next >= 3000 || f.latencies.Count() != 3000 || f.latencies.Percentile(1) < length-50*time.Millisecond {
+		t.Errorf("%d renewals of 3000 began, %d are timed, the longest with %v",
+			f.next, f.latencies.Count(), f.latencies.Percentile(1))
 	}
 	if p.longest < length {
 		t.Errorf("no lease was without renewal for longer than %v", p.longest)

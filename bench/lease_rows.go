@@ -13,6 +13,9 @@ import (
 	"google.golang.org/grpc"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"holdfast/bench/stats"
+	"holdfast/bench/usage"
 )
 
 // longTTL is a TTL in seconds. It is longer than any row takes.
@@ -53,7 +56,7 @@ func keepAlive(ctx context.Context, t *trial) ([]figure, error) {
 		return nil, err
 	}
 	defer closeStreams()
-	before, err := settle(ctx, v.pid(), t.scale.Settle)
+	before, err := usage.Settle(ctx, v.pid(), t.scale.Settle)
 	if err != nil {
 		return nil, err
 	}
@@ -75,7 +78,7 @@ func keepAlive(ctx context.Context, t *trial) ([]figure, error) {
 	if err := errors.Join(failures...); err != nil {
 		return nil, fmt.Errorf("%w\n%s", err, v.logTail())
 	}
-	after, err := settle(ctx, v.pid(), t.scale.Settle)
+	after, err := usage.Settle(ctx, v.pid(), t.scale.Settle)
 	if err != nil {
 		return nil, err
 	}
@@ -85,10 +88,10 @@ func keepAlive(ctx context.Context, t *trial) ([]figure, error) {
 	}
 	n := float64(len(ids))
 	return []figure{
-		{metric: "cpu/op", unit: "µs", value: microseconds(after-before) / n},
+		{metric: "cpu/op", unit: "µs", value: stats.Microseconds(after-before) / n},
 		{metric: "rate", unit: "op/s", value: n / wall.Seconds()},
-		{metric: "latency p50", unit: "ms", value: milliseconds(percentile(all, 0.5))},
-		{metric: "latency p99", unit: "ms", value: milliseconds(percentile(all, 0.99))},
+		{metric: "latency p50", unit: "ms", value: stats.Milliseconds(stats.Percentile(all, 0.5))},
+		{metric: "latency p99", unit: "ms", value: stats.Milliseconds(stats.Percentile(all, 0.99))},
 	}, v.stop(syscall.SIGTERM)
 }
 
@@ -142,7 +145,7 @@ func expiry(ctx context.Context, t *trial) ([]figure, error) {
 		return nil, err
 	}
 	defer v.stop(syscall.SIGKILL)
-	if _, err := settle(ctx, v.pid(), t.scale.Settle); err != nil {
+	if _, err := usage.Settle(ctx, v.pid(), t.scale.Settle); err != nil {
 		return nil, err
 	}
 	end := time.Now().Add(t.scale.Horizon)
@@ -167,7 +170,7 @@ func expiry(ctx context.Context, t *trial) ([]figure, error) {
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	before, err := cpuTime(v.pid())
+	before, err := usage.CPUTime(v.pid())
 	if err != nil {
 		return nil, err
 	}
@@ -180,15 +183,16 @@ func expiry(ctx context.Context, t *trial) ([]figure, error) {
 	if err = errors.Join(failure, err); err != nil {
 		return nil, fmt.Errorf("%w\n%s", err, v.logTail())
 	}
-	after, err := settle(ctx, v.pid(), t.scale.Settle)
+	after, err := usage.Settle(ctx, v.pid(), t.scale.Settle)
 	if err != nil {
 		return nil, err
 	}
 	return []figure{
-		{metric: "longest put", unit: "ms", value: milliseconds(percentile(written.latencies, 1))},
-		{metric: "put p99", unit: "ms", value: milliseconds(percentile(written.latencies, 0.99))},
+		{metric: "longest put", unit: "ms", value: stats.Milliseconds(stats.Percentile(written.latencies, 1))},
+		{metric: "put p99", unit: "ms", value: stats.Milliseconds(stats.Percentile(written.latencies, 0.99))},
 		{metric: "until all are gone", unit: "s", value: gone.Seconds()},
-		{metric: "cpu/operation", unit: "µs", value: microseconds(after-before) / float64(t.scale.Leases+len(written.latencies))},
+		{metric: "cpu/operation", unit: "µs",
+			value: stats.Microseconds(after-before) / float64(t.scale.Leases+len(written.latencies))},
 	}, v.stop(syscall.SIGTERM)
 }
 

@@ -8,6 +8,9 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"holdfast/bench/stats"
+	"holdfast/bench/usage"
 )
 
 // The numbers of concurrent lists for which memory is measured.
@@ -28,28 +31,28 @@ func list(ctx context.Context, t *trial) ([]figure, error) {
 	if _, err := lists(4, 8, t.scale.List).run(ctx, v); err != nil {
 		return nil, fmt.Errorf("%w\n%s", err, v.logTail())
 	}
-	if _, err := settle(ctx, v.pid(), t.scale.Settle); err != nil {
+	if _, err := usage.Settle(ctx, v.pid(), t.scale.Settle); err != nil {
 		return nil, err
 	}
-	before, err := residentBytes(v.pid())
+	before, err := usage.ResidentBytes(v.pid())
 	if err != nil {
 		return nil, err
 	}
 	var growth [2]float64
 	for i, clients := range []int{someLists, manyLists} {
-		if err := resetPeak(v.pid()); err != nil {
+		if err := usage.ResetPeak(v.pid()); err != nil {
 			return nil, err
 		}
 		if _, err := lists(clients, clients, t.scale.List).run(ctx, v); err != nil {
 			return nil, fmt.Errorf("%w\n%s", err, v.logTail())
 		}
-		peak, err := peakBytes(v.pid())
+		peak, err := usage.PeakBytes(v.pid())
 		if err != nil {
 			return nil, err
 		}
 		growth[i] = float64(peak-before) / (1 << 20)
 	}
-	if _, err := settle(ctx, v.pid(), t.scale.Settle); err != nil {
+	if _, err := usage.Settle(ctx, v.pid(), t.scale.Settle); err != nil {
 		return nil, err
 	}
 	c, err := t.cost(ctx, v, lists(4, t.scale.Lists, t.scale.List))
@@ -59,7 +62,7 @@ func list(ctx context.Context, t *trial) ([]figure, error) {
 	return []figure{
 		{metric: "cpu/list", unit: "µs", value: c.perOperation},
 		{metric: "rate", unit: "op/s", value: c.rate()},
-		{metric: "latency p50", unit: "ms", value: milliseconds(percentile(c.latencies, 0.5))},
+		{metric: "latency p50", unit: "ms", value: stats.Milliseconds(stats.Percentile(c.latencies, 0.5))},
 		{metric: fmt.Sprintf("memory/list, %d at once", someLists), unit: "MiB", value: growth[0] / someLists},
 		{metric: fmt.Sprintf("memory, %d at once", manyLists), unit: "MiB", value: growth[1]},
 	}, v.stop(syscall.SIGTERM)
@@ -77,7 +80,7 @@ func count(ctx context.Context, t *trial) ([]figure, error) {
 		return nil, err
 	}
 	defer v.stop(syscall.SIGKILL)
-	if _, err := settle(ctx, v.pid(), t.scale.Settle); err != nil {
+	if _, err := usage.Settle(ctx, v.pid(), t.scale.Settle); err != nil {
 		return nil, err
 	}
 	counted, first := everything(), everything()
@@ -106,8 +109,8 @@ func count(ctx context.Context, t *trial) ([]figure, error) {
 		return nil, err
 	}
 	return []figure{
-		{metric: "count_only", unit: "ms", value: milliseconds(percentile(took[0], 0.5))},
-		{metric: "first page", unit: "ms", value: milliseconds(percentile(took[1], 0.5))},
+		{metric: "count_only", unit: "ms", value: stats.Milliseconds(stats.Percentile(took[0], 0.5))},
+		{metric: "first page", unit: "ms", value: stats.Milliseconds(stats.Percentile(took[1], 0.5))},
 		{metric: "cpu/answer", unit: "µs", value: c.perOperation / 2},
 	}, v.stop(syscall.SIGTERM)
 }
@@ -124,7 +127,7 @@ func pages(ctx context.Context, t *trial) ([]figure, error) {
 		return nil, err
 	}
 	defer v.stop(syscall.SIGKILL)
-	if _, err := settle(ctx, v.pid(), t.scale.Settle); err != nil {
+	if _, err := usage.Settle(ctx, v.pid(), t.scale.Settle); err != nil {
 		return nil, err
 	}
 	head, err := v.revision(ctx)
@@ -175,7 +178,7 @@ func versions(ctx context.Context, t *trial) ([]figure, error) {
 	}
 	defer v.stop(syscall.SIGKILL)
 	l := lists(4, t.scale.Lists, t.scale.List)
-	if _, err := settle(ctx, v.pid(), t.scale.Settle); err != nil {
+	if _, err := usage.Settle(ctx, v.pid(), t.scale.Settle); err != nil {
 		return nil, err
 	}
 	fresh, err := t.cost(ctx, v, l)
@@ -187,7 +190,7 @@ func versions(ctx context.Context, t *trial) ([]figure, error) {
 			return nil, fmt.Errorf("%w\n%s", err, v.logTail())
 		}
 	}
-	if _, err := settle(ctx, v.pid(), t.scale.Settle); err != nil {
+	if _, err := usage.Settle(ctx, v.pid(), t.scale.Settle); err != nil {
 		return nil, err
 	}
 	old, err := t.cost(ctx, v, l)
@@ -236,8 +239,8 @@ func putsBesideLists(ctx context.Context, t *trial) ([]figure, error) {
 		return nil, fmt.Errorf("%w\n%s", err, v.logTail())
 	}
 	return []figure{
-		{metric: "put p50", unit: "ms", value: milliseconds(percentile(written.latencies, 0.5))},
-		{metric: "put p99", unit: "ms", value: milliseconds(percentile(written.latencies, 0.99))},
+		{metric: "put p50", unit: "ms", value: stats.Milliseconds(stats.Percentile(written.latencies, 0.5))},
+		{metric: "put p99", unit: "ms", value: stats.Milliseconds(stats.Percentile(written.latencies, 0.99))},
 		{metric: "lists", unit: "op/s", value: cost{outcome: o}.rate()},
 	}, v.stop(syscall.SIGTERM)
 }

@@ -8,6 +8,9 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"holdfast/bench/stats"
+	"holdfast/bench/usage"
 )
 
 // membersPut measures writes by a hundred clients, through all members or only through the leader.
@@ -41,7 +44,7 @@ func (t *trial) clustered(ctx context.Context, preload int, leaderOnly bool, l l
 	if _, err := first.run(ctx, servers...); err != nil {
 		return nil, fmt.Errorf("%w\n%s", err, c.members[0].logTail())
 	}
-	before, err := settleAll(ctx, c.pids(), t.scale.Settle)
+	before, err := usage.SettleAll(ctx, c.pids(), t.scale.Settle)
 	if err != nil {
 		return nil, err
 	}
@@ -57,7 +60,7 @@ func (t *trial) clustered(ctx context.Context, preload int, leaderOnly bool, l l
 	if err := c.level(ctx); err != nil {
 		return nil, err
 	}
-	after, err := settleAll(ctx, c.pids(), t.scale.Settle)
+	after, err := usage.SettleAll(ctx, c.pids(), t.scale.Settle)
 	if err != nil {
 		return nil, err
 	}
@@ -68,14 +71,14 @@ func (t *trial) clustered(ctx context.Context, preload int, leaderOnly bool, l l
 		return nil, fmt.Errorf("another member of %s has come to lead during the load: what it took of the leader cannot be told", t.system.name)
 	}
 	n := float64(l.operations)
-	sum, led := spent(before, after), after[0]-before[0]
+	sum, led := usage.Spent(before, after), after[0]-before[0]
 	return []figure{
-		{metric: "cpu/op", unit: "µs", value: microseconds(sum) / n},
-		{metric: "cpu/op leader", unit: "µs", value: microseconds(led) / n},
-		{metric: "cpu/op follower", unit: "µs", value: microseconds(sum-led) / n / (clusterSize - 1)},
+		{metric: "cpu/op", unit: "µs", value: stats.Microseconds(sum) / n},
+		{metric: "cpu/op leader", unit: "µs", value: stats.Microseconds(led) / n},
+		{metric: "cpu/op follower", unit: "µs", value: stats.Microseconds(sum-led) / n / (clusterSize - 1)},
 		{metric: "rate", unit: "op/s", value: n / o.wall.Seconds()},
-		{metric: "latency p50", unit: "ms", value: milliseconds(percentile(o.latencies, 0.5))},
-		{metric: "latency p99", unit: "ms", value: milliseconds(percentile(o.latencies, 0.99))},
+		{metric: "latency p50", unit: "ms", value: stats.Milliseconds(stats.Percentile(o.latencies, 0.5))},
+		{metric: "latency p99", unit: "ms", value: stats.Milliseconds(stats.Percentile(o.latencies, 0.99))},
 	}, nil
 }
 
@@ -128,10 +131,10 @@ func failover(ctx context.Context, t *trial) ([]figure, error) {
 		}
 	}
 	return []figure{
-		{metric: "kill -9, p50", unit: "ms", value: milliseconds(percentile(killed, 0.5))},
-		{metric: "kill -9, longest", unit: "ms", value: milliseconds(percentile(killed, 1))},
-		{metric: "graceful stop, p50", unit: "ms", value: milliseconds(percentile(stopped, 0.5))},
-		{metric: "graceful stop, longest", unit: "ms", value: milliseconds(percentile(stopped, 1))},
+		{metric: "kill -9, p50", unit: "ms", value: stats.Milliseconds(stats.Percentile(killed, 0.5))},
+		{metric: "kill -9, longest", unit: "ms", value: stats.Milliseconds(stats.Percentile(killed, 1))},
+		{metric: "graceful stop, p50", unit: "ms", value: stats.Milliseconds(stats.Percentile(stopped, 0.5))},
+		{metric: "graceful stop, longest", unit: "ms", value: stats.Milliseconds(stats.Percentile(stopped, 1))},
 	}, nil
 }
 
@@ -228,7 +231,7 @@ func newMember(ctx context.Context, t *trial) ([]figure, error) {
 		return nil, err
 	}
 	defer c.kill()
-	if _, err := settleAll(ctx, c.pids(), t.scale.Settle); err != nil {
+	if _, err := usage.SettleAll(ctx, c.pids(), t.scale.Settle); err != nil {
 		return nil, err
 	}
 	leader := c.members[0]
@@ -236,14 +239,14 @@ func newMember(ctx context.Context, t *trial) ([]figure, error) {
 	if err != nil {
 		return nil, err
 	}
-	resident, err := residentBytes(leader.pid())
+	resident, err := usage.ResidentBytes(leader.pid())
 	if err != nil {
 		return nil, err
 	}
-	if err := resetPeak(leader.pid()); err != nil {
+	if err := usage.ResetPeak(leader.pid()); err != nil {
 		return nil, err
 	}
-	before, err := cpuTime(leader.pid())
+	before, err := usage.CPUTime(leader.pid())
 	if err != nil {
 		return nil, err
 	}
@@ -259,11 +262,11 @@ func newMember(ctx context.Context, t *trial) ([]figure, error) {
 		return nil, err
 	}
 	took := time.Since(began)
-	after, err := settleAll(ctx, []int{leader.pid(), joined.pid()}, t.scale.Settle)
+	after, err := usage.SettleAll(ctx, []int{leader.pid(), joined.pid()}, t.scale.Settle)
 	if err != nil {
 		return nil, err
 	}
-	peak, err := peakBytes(leader.pid())
+	peak, err := usage.PeakBytes(leader.pid())
 	if err != nil {
 		return nil, err
 	}

@@ -10,6 +10,10 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"holdfast/bench/kubeobject"
+	"holdfast/bench/stats"
+	"holdfast/bench/usage"
 )
 
 // archiveTurn is longer than the time after which the archive, or the audit file, has the last changes.
@@ -100,7 +104,7 @@ func (p *pair) runTogether(ctx context.Context, l load) (with, without []turn, e
 }
 
 func (p *pair) turn(ctx context.Context, c *cluster, l load) (one turn, err error) {
-	before, err := settleAll(ctx, c.pids(), p.trial.scale.Settle)
+	before, err := usage.SettleAll(ctx, c.pids(), p.trial.scale.Settle)
 	if err != nil {
 		return one, err
 	}
@@ -120,11 +124,11 @@ func (p *pair) turn(ctx context.Context, c *cluster, l load) (one turn, err erro
 		return one, ctx.Err()
 	case <-time.After(min(archiveTurn, p.trial.scale.Settle)):
 	}
-	after, err := settleAll(ctx, c.pids(), p.trial.scale.Settle)
+	after, err := usage.SettleAll(ctx, c.pids(), p.trial.scale.Settle)
 	if err != nil {
 		return one, err
 	}
-	one.p99 = percentile(o.latencies, 0.99)
+	one.p99 = stats.Percentile(o.latencies, 0.99)
 	one.leader = after[0] - before[0]
 	for i := 1; i < len(after); i++ {
 		one.follower += (after[i] - before[i]) / time.Duration(len(after)-1)
@@ -139,8 +143,9 @@ func against(metric, unit string, with, without []turn, value func(turn) float64
 		a, b := value(with[i]), value(without[i])
 		some, others, ratios = append(some, a), append(others, b), append(ratios, a/b)
 	}
-	return []figure{{metric: metric, unit: unit, value: median(some)}, {metric: metric + " without", unit: unit, value: median(others)},
-		{metric: metric + " against without", unit: "x", value: median(ratios)}}
+	return []figure{{metric: metric, unit: unit, value: stats.Median(some)},
+		{metric: metric + " without", unit: unit, value: stats.Median(others)},
+		{metric: metric + " against without", unit: "x", value: stats.Median(ratios)}}
 }
 
 func archiveFlag(dir string) []string { return []string{"--archive", dir} }
@@ -165,9 +170,13 @@ func archivePuts(ctx context.Context, t *trial) ([]figure, error) {
 		return nil, err
 	}
 	each := float64(l.operations)
-	figures := against("cpu/op follower", "µs", with, without, func(o turn) float64 { return microseconds(o.follower) / each })
-	figures = append(figures, against("cpu/op leader", "µs", with, without, func(o turn) float64 { return microseconds(o.leader) / each })...)
-	return append(figures, against("latency p99", "ms", with, without, func(o turn) float64 { return milliseconds(o.p99) })...), nil
+	figures := against("cpu/op follower", "µs", with, without, func(o turn) float64 {
+		return stats.Microseconds(o.follower) / each
+	})
+	figures = append(figures, against("cpu/op leader", "µs", with, without,
+		func(o turn) float64 { return stats.Microseconds(o.leader) / each })...)
+	return append(figures, against("latency p99", "ms", with, without,
+		func(o turn) float64 { return stats.Milliseconds(o.p99) })...), nil
 }
 
 // archivedPerSecond is the rate of changes of archiveWriter, as 500 nodes of Kubernetes cause it with some new pods.
@@ -177,9 +186,11 @@ const archivedPerSecond = 500
 func controlPlaneWrites(operations int) load {
 	began := time.Now()
 	return load{clients: 20, operations: operations, perSecond: archivedPerSecond, do: func(ctx context.Context, kv api, r *rand.Rand, n int) error {
-		k := [...]kind{leaseKind, leaseKind, eventKind, leaseKind, leaseKind, podKind, eventKind, leaseKind, leaseKind, eventKind}[n%10]
+		k := [...]kubeobject.Kind{kubeobject.Lease, kubeobject.Lease, kubeobject.Event, kubeobject.Lease,
+			kubeobject.Lease, kubeobject.Pod, kubeobject.Event, kubeobject.Lease,
+			kubeobject.Lease, kubeobject.Event}[n%10]
 		object := r.IntN(500)
-		_, err := kv.Put(ctx, &pb.PutRequest{Key: k.key(object), Value: k.value(nil, object, time.Since(began))})
+		_, err := kv.Put(ctx, &pb.PutRequest{Key: k.Key(object), Value: k.Value(nil, object, time.Since(began))})
 		return err
 	}}
 }
@@ -201,8 +212,9 @@ func archiveWriter(ctx context.Context, t *trial) ([]figure, error) {
 	for i := range with {
 		shares = append(shares, 100*(with[i].leader-without[i].leader).Seconds()/seconds)
 	}
-	return append(against("cpu/change", "µs", with, without, func(o turn) float64 { return microseconds(o.leader) / float64(l.operations) }),
-		figure{metric: "cpu of a core", unit: "%", value: median(shares)}), nil
+	return append(against("cpu/change", "µs", with, without,
+		func(o turn) float64 { return stats.Microseconds(o.leader) / float64(l.operations) }),
+		figure{metric: "cpu of a core", unit: "%", value: stats.Median(shares)}), nil
 }
 
 // auditPuts compares puts with --audit-log and without it.
@@ -217,5 +229,6 @@ func auditPuts(ctx context.Context, t *trial) ([]figure, error) {
 	if err != nil {
 		return nil, err
 	}
-	return against("cpu/op", "µs", with, without, func(o turn) float64 { return microseconds(o.leader) / float64(l.operations) }), nil
+	return against("cpu/op", "µs", with, without,
+		func(o turn) float64 { return stats.Microseconds(o.leader) / float64(l.operations) }), nil
 }

@@ -5,6 +5,8 @@ import (
 	"math/rand/v2"
 	"syscall"
 	"time"
+
+	"holdfast/bench/stats"
 )
 
 func manyPuts(clients int) func(context.Context, *trial) ([]figure, error) {
@@ -70,8 +72,8 @@ func singlePuts(ctx context.Context, t *trial) ([]figure, error) {
 	}
 	return []figure{
 		{metric: "cpu/op", unit: "µs", value: c.perOperation},
-		{metric: "latency p50", unit: "ms", value: milliseconds(percentile(latencies, 0.5))},
-		{metric: "latency p99", unit: "ms", value: milliseconds(percentile(latencies, 0.99))},
-		{metric: fdatasyncMetric, unit: "ms", value: milliseconds(percentile(p.took, 0.5))},
+		{metric: "latency p50", unit: "ms", value: stats.Milliseconds(stats.Percentile(latencies, 0.5))},
+		{metric: "latency p99", unit: "ms", value: stats.Milliseconds(stats.Percentile(latencies, 0.99))},
+		{metric: fdatasyncMetric, unit: "ms", value: stats.Milliseconds(stats.Percentile(p.took, 0.5))},
 	}, v.stop(syscall.SIGTERM)
 }

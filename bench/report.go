@@ -11,6 +11,8 @@ import (
 	"slices"
 	"strings"
 	"text/tabwriter"
+
+	"holdfast/bench/stats"
 )
 
 // A line is a metric of a row, with the medians of the repetitions.
@@ -96,11 +98,11 @@ func (r *report) lines() ([]line, error) {
 	var lines []line
 	for _, l := range r.order {
 		ours, other := key(l.Row, l.Metric, "holdfast"), key(l.Row, l.Metric, r.Peer)
-		l.Holdfast, l.Peer = median(r.values[ours]), median(r.values[other])
+		l.Holdfast, l.Peer = stats.Median(r.values[ours]), stats.Median(r.values[other])
 		if l.Peer > 0 {
 			l.Ratio = l.Holdfast / l.Peer
 		}
-		if l.Floor = median(r.values[key(l.Row, l.Metric, floorName)]); l.Floor > 0 {
+		if l.Floor = stats.Median(r.values[key(l.Row, l.Metric, floorName)]); l.Floor > 0 {
 			l.OverFloor = l.Holdfast / l.Floor
 		}
 		for _, m := range marks {
@@ -118,7 +120,7 @@ func (r *report) lines() ([]line, error) {
 
 // compare adds the result of one mark to a line.
 func (r *report) compare(l *line, m mark) {
-	demand, reached := m.hold(*l, median(r.values[key(l.Row, fdatasyncMetric, "holdfast")]))
+	demand, reached := m.hold(*l, stats.Median(r.values[key(l.Row, fdatasyncMetric, "holdfast")]))
 	if m.page != "" {
 		demand = "bound " + demand
 	}

@@ -11,6 +11,9 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"holdfast/bench/kubeobject"
+	"holdfast/bench/usage"
 )
 
 // eventsTogether is the number of events of a transaction. A request of the generator has less than 32 KiB.
@@ -33,7 +36,8 @@ func archiveRestore(ctx context.Context, t *trial) ([]figure, error) {
 	_, err = load{clients: 20, operations: keys / eventsTogether, do: func(ctx context.Context, kv api, _ *rand.Rand, n int) error {
 		txn := &pb.TxnRequest{}
 		for i := n * eventsTogether; i < (n+1)*eventsTogether; i++ {
-			put := &pb.PutRequest{Key: eventKind.key(i), Value: eventKind.value(nil, i, time.Since(began))}
+			put := &pb.PutRequest{Key: kubeobject.Event.Key(i),
+				Value: kubeobject.Event.Value(nil, i, time.Since(began))}
 			txn.Success = append(txn.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: put}})
 		}
 		_, err := kv.Txn(ctx, txn)
@@ -42,7 +46,7 @@ func archiveRestore(ctx context.Context, t *trial) ([]figure, error) {
 	if err != nil {
 		return nil, fmt.Errorf("fill: %w\n%s", err, v.logTail())
 	}
-	if _, err := settle(ctx, v.pid(), t.scale.Settle); err != nil {
+	if _, err := usage.Settle(ctx, v.pid(), t.scale.Settle); err != nil {
 		return nil, err
 	}
 	if err := v.stop(syscall.SIGTERM); err != nil { // the last changes go to the archive
@@ -51,7 +55,7 @@ func archiveRestore(ctx context.Context, t *trial) ([]figure, error) {
 	if err := os.RemoveAll(v.dir); err != nil { // the restore needs the room
 		return nil, err
 	}
-	size, err := diskBytes(archive)
+	size, err := usage.DiskBytes(archive)
 	if err != nil {
 		return nil, err
 	}
@@ -62,7 +66,7 @@ func archiveRestore(ctx context.Context, t *trial) ([]figure, error) {
 		return nil, fmt.Errorf("restore: %w\n%s", err, said)
 	}
 	took := time.Since(began)
-	made, err := diskBytes(restored)
+	made, err := usage.DiskBytes(restored)
 	if err != nil {
 		return nil, err
 	}

@@ -7,6 +7,9 @@ import (
 	"slices"
 	"syscall"
 	"time"
+
+	"holdfast/bench/stats"
+	"holdfast/bench/usage"
 )
 
 // A figure is one result of a row.
@@ -144,7 +147,7 @@ func (t *trial) cost(ctx context.Context, v *server, l load) (cost, error) {
 	var before time.Duration
 	var profiled func() error
 	l.connected = func() (err error) {
-		before, err = cpuTime(v.pid())
+		before, err = usage.CPUTime(v.pid())
 		profiled = t.profiled(ctx, []*server{v})
 		return err
 	}
@@ -155,8 +158,8 @@ func (t *trial) cost(ctx context.Context, v *server, l load) (cost, error) {
 	if err != nil {
 		return cost{}, fmt.Errorf("%w\n%s", err, v.logTail())
 	}
-	after, err := settle(ctx, v.pid(), t.scale.Settle)
-	return cost{o, microseconds(after-before) / float64(l.operations)}, err
+	after, err := usage.Settle(ctx, v.pid(), t.scale.Settle)
+	return cost{o, stats.Microseconds(after-before) / float64(l.operations)}, err
 }
 
 // warmUp is the share of a load that runs before the measurement, because a new server is still
@@ -169,7 +172,7 @@ func (t *trial) warm(ctx context.Context, v *server, l load) error {
 	if _, err := l.run(ctx, v); err != nil {
 		return fmt.Errorf("%w\n%s", err, v.logTail())
 	}
-	_, err := settle(ctx, v.pid(), t.scale.Settle)
+	_, err := usage.Settle(ctx, v.pid(), t.scale.Settle)
 	return err
 }
 
@@ -190,8 +193,8 @@ func (t *trial) measured(ctx context.Context, preload int, l load) ([]figure, er
 	return []figure{
 		{metric: "cpu/op", unit: "µs", value: c.perOperation},
 		{metric: "rate", unit: "op/s", value: c.rate()},
-		{metric: "latency p50", unit: "ms", value: milliseconds(percentile(c.latencies, 0.5))},
-		{metric: "latency p99", unit: "ms", value: milliseconds(percentile(c.latencies, 0.99))},
+		{metric: "latency p50", unit: "ms", value: stats.Milliseconds(stats.Percentile(c.latencies, 0.5))},
+		{metric: "latency p99", unit: "ms", value: stats.Milliseconds(stats.Percentile(c.latencies, 0.99))},
 	}, v.stop(syscall.SIGTERM)
 }
 
@@ -215,7 +218,3 @@ func manyGets(serializable bool) func(context.Context, *trial) ([]figure, error)
 		return t.measured(ctx, t.scale.Preload, gets(100, t.scale.Operations, t.scale.Preload, serializable))
 	}
 }
-
-func microseconds(d time.Duration) float64 { return float64(d) / float64(time.Microsecond) }
-
-func milliseconds(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+
+	"holdfast/bench/stats"
 )
 
 // TestMain allows the test binary to be etcd and the floor, like the program bench.
@@ -140,7 +142,8 @@ func smoke(t *testing.T, s settings, systems []system, names string) []line {
 		}
 	}
 	if i := slices.IndexFunc(lines, func(l line) bool { return l.Row == "members-put-1" && l.Metric == "latency p50" }); i >= 0 {
-		if least := milliseconds(cloudSync + cloudRoundTrip); min(lines[i].Holdfast, lines[i].Peer, lines[i].Floor) < least {
+		if least := stats.Milliseconds(cloudSync + cloudRoundTrip); min(lines[i].Holdfast, lines[i].Peer,
+			lines[i].Floor) < least {
 			t.Errorf("a put takes %v, %v and %v ms, which is less than the delays of %v ms", lines[i].Holdfast, lines[i].Peer, lines[i].Floor, least)
 		}
 	}

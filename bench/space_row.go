@@ -10,8 +10,12 @@ import (
 	"syscall"
 	"time"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"golang.org/x/sync/errgroup"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"holdfast/bench/stats"
+	"holdfast/bench/usage"
 )
 
 // The rows space-* write incompressible values without a pause, and compact regularly. They compare the store's files
@@ -180,14 +184,14 @@ func space(load spaceLoad) func(context.Context, *trial) ([]figure, error) {
 		err = w.run(ctx, pb.NewKVClient(conn), load, spaceTurnover*t.scale.Megabytes*1e6, &bound)
 		took := time.Since(began)
 		ended.Store(true)
-		cpu, cpuErr := cpuTime(v.pid())
-		wrote, wroteErr := writtenBytes(v.pid())
+		cpu, cpuErr := usage.CPUTime(v.pid())
+		wrote, wroteErr := usage.WrittenBytes(v.pid())
 		return []figure{
 			{metric: "store against bound", unit: "x", value: share},
 			{metric: "store, peak", unit: "MB", value: peak / 1e6},
 			{metric: "retained, peak", unit: "MB", value: float64(bound.Load()-spaceSlack) / 2e6},
 			{metric: "rate", unit: "MB/s", value: float64(w.written) / 1e6 / took.Seconds()},
-			{metric: "cpu/MB", unit: "ms", value: milliseconds(cpu) * 1e6 / float64(w.written)},
+			{metric: "cpu/MB", unit: "ms", value: stats.Milliseconds(cpu) * 1e6 / float64(w.written)},
 			{metric: "written against sent", unit: "x", value: float64(wrote) / float64(w.written)},
 		}, errors.Join(err, sampler.Wait(), cpuErr, wroteErr)
 	}
@@ -197,7 +201,7 @@ func space(load spaceLoad) func(context.Context, *trial) ([]figure, error) {
 func storeBytes(data string) (int64, error) {
 	for _, pattern := range []string{"store*", "member/snap"} {
 		if found, _ := filepath.Glob(filepath.Join(data, pattern)); len(found) > 0 { // the patterns are valid
-			return diskBytes(found[0])
+			return usage.DiskBytes(found[0])
 		}
 	}
 	return 0, fmt.Errorf("%s has no store", data)

@@ -11,6 +11,8 @@ import (
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"holdfast/bench/usage"
 )
 
 // alone returns a row that performs one measurement with a filled store.
@@ -39,10 +41,10 @@ func memory(ctx context.Context, t *trial, v *server, keys int) ([]figure, error
 	if _, err := overwrites(200, min(keys, tailPuts), keys).run(ctx, v); err != nil {
 		return nil, fmt.Errorf("%w\n%s", err, v.logTail())
 	}
-	if _, err := settle(ctx, v.pid(), t.scale.Settle); err != nil {
+	if _, err := usage.Settle(ctx, v.pid(), t.scale.Settle); err != nil {
 		return nil, err
 	}
-	loaded, err := residentBytes(v.pid())
+	loaded, err := usage.ResidentBytes(v.pid())
 	if err != nil {
 		return nil, err
 	}
@@ -55,7 +57,7 @@ func memory(ctx context.Context, t *trial, v *server, keys int) ([]figure, error
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
-	read, err := residentBytes(v.pid())
+	read, err := usage.ResidentBytes(v.pid())
 	if err != nil {
 		return nil, err
 	}
@@ -138,7 +140,7 @@ func growth(ctx context.Context, t *trial, large *server, keys int) ([]figure, e
 	if err != nil {
 		return nil, err
 	}
-	resident, err := residentBytes(large.pid())
+	resident, err := usage.ResidentBytes(large.pid())
 	if err != nil {
 		return nil, err
 	}

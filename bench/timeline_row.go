@@ -8,6 +8,9 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"holdfast/bench/stats"
+	"holdfast/bench/usage"
 )
 
 const (
@@ -37,7 +40,7 @@ func latencyOverTime(ctx context.Context, t *trial) ([]figure, error) {
 	if err != nil {
 		return nil, err
 	}
-	if _, err := settleAll(ctx, c.pids(), t.scale.Settle); err != nil {
+	if _, err := usage.SettleAll(ctx, c.pids(), t.scale.Settle); err != nil {
 		return nil, err
 	}
 	var followers []pb.KVClient
@@ -94,7 +97,9 @@ func latencyOverTime(ctx context.Context, t *trial) ([]figure, error) {
 	// The writes of the last moments before the kill are still under way when it comes.
 	bounds := []int{0, count / 3, 2*count/3 - count/timelineSteps, count}
 	for i, third := range []string{"before", "after the compaction", "after the kill"} {
-		figures = append(figures, figure{metric: "longest " + third, unit: "ms", value: milliseconds(percentile(latencies[bounds[i]:bounds[i+1]], 1))})
+		figures = append(figures,
+			figure{metric: "longest " + third, unit: "ms",
+				value: stats.Milliseconds(stats.Percentile(latencies[bounds[i]:bounds[i+1]], 1))})
 	}
 	return figures, nil
 }

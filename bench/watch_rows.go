@@ -9,15 +9,18 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"holdfast/bench/stats"
+	"holdfast/bench/usage"
 )
 
 // watched opens watches on a server that has settled, and returns the memory for each.
 func (t *trial) watched(ctx context.Context, v *server, requests []*pb.WatchCreateRequest) (*watchers, figure, error) {
 	none := figure{}
-	if _, err := settle(ctx, v.pid(), t.scale.Settle); err != nil {
+	if _, err := usage.Settle(ctx, v.pid(), t.scale.Settle); err != nil {
 		return nil, none, err
 	}
-	before, err := residentBytes(v.pid())
+	before, err := usage.ResidentBytes(v.pid())
 	if err != nil {
 		return nil, none, err
 	}
@@ -29,11 +32,11 @@ func (t *trial) watched(ctx context.Context, v *server, requests []*pb.WatchCrea
 		w.close()
 		return nil, none, err
 	}
-	if _, err := settle(ctx, v.pid(), t.scale.Settle); err != nil {
+	if _, err := usage.Settle(ctx, v.pid(), t.scale.Settle); err != nil {
 		w.close()
 		return nil, none, err
 	}
-	after, err := residentBytes(v.pid())
+	after, err := usage.ResidentBytes(v.pid())
 	if err != nil {
 		w.close()
 		return nil, none, err
@@ -57,7 +60,7 @@ func (t *trial) fanned(ctx context.Context, v *server, requests []*pb.WatchCreat
 			return nil, err
 		}
 	}
-	before, err := settle(ctx, v.pid(), t.scale.Settle)
+	before, err := usage.Settle(ctx, v.pid(), t.scale.Settle)
 	if err != nil {
 		return nil, err
 	}
@@ -71,16 +74,16 @@ func (t *trial) fanned(ctx context.Context, v *server, requests []*pb.WatchCreat
 	if err := profiled(); err != nil {
 		return nil, err
 	}
-	after, err := settle(ctx, v.pid(), t.scale.Settle)
+	after, err := usage.Settle(ctx, v.pid(), t.scale.Settle)
 	if err != nil {
 		return nil, err
 	}
 	delays := w.close()
 	return []figure{
-		{metric: "cpu/event", unit: "µs", value: microseconds(after-before) / float64(events)},
+		{metric: "cpu/event", unit: "µs", value: stats.Microseconds(after-before) / float64(events)},
 		memory,
-		{metric: "delay p50", unit: "ms", value: milliseconds(percentile(delays, 0.5))},
-		{metric: "delay p99", unit: "ms", value: milliseconds(percentile(delays, 0.99))},
+		{metric: "delay p50", unit: "ms", value: stats.Milliseconds(stats.Percentile(delays, 0.5))},
+		{metric: "delay p99", unit: "ms", value: stats.Milliseconds(stats.Percentile(delays, 0.99))},
 	}, v.stop(syscall.SIGTERM)
 }
 
@@ -153,7 +156,7 @@ func catchUp(ctx context.Context, t *trial) ([]figure, error) {
 		return nil, err
 	}
 	defer v.stop(syscall.SIGKILL)
-	before, err := settle(ctx, v.pid(), t.scale.Settle)
+	before, err := usage.Settle(ctx, v.pid(), t.scale.Settle)
 	if err != nil {
 		return nil, err
 	}
@@ -199,15 +202,15 @@ func catchUp(ctx context.Context, t *trial) ([]figure, error) {
 	if len(written.latencies) == 0 {
 		return nil, fmt.Errorf("nothing was put beside the watchers: %w", failure)
 	}
-	after, err := settle(ctx, v.pid(), t.scale.Settle)
+	after, err := usage.Settle(ctx, v.pid(), t.scale.Settle)
 	if err != nil {
 		return nil, err
 	}
 	events := float64(w.events.Load())
 	return []figure{
-		{metric: "cpu/event", unit: "µs", value: microseconds(after-before) / events},
+		{metric: "cpu/event", unit: "µs", value: stats.Microseconds(after-before) / events},
 		{metric: "until caught up", unit: "s", value: took.Seconds()},
-		{metric: "put p99 meanwhile", unit: "ms", value: milliseconds(percentile(written.latencies, 0.99))},
+		{metric: "put p99 meanwhile", unit: "ms", value: stats.Milliseconds(stats.Percentile(written.latencies, 0.99))},
 	}, v.stop(syscall.SIGTERM)
 }
 
@@ -228,7 +231,7 @@ func reconnect(ctx context.Context, t *trial) ([]figure, error) {
 	if _, err := missed.run(ctx, v); err != nil {
 		return nil, fmt.Errorf("%w\n%s", err, v.logTail())
 	}
-	before, err := settle(ctx, v.pid(), t.scale.Settle)
+	before, err := usage.Settle(ctx, v.pid(), t.scale.Settle)
 	if err != nil {
 		return nil, err
 	}
@@ -246,7 +249,7 @@ func reconnect(ctx context.Context, t *trial) ([]figure, error) {
 		return nil, fmt.Errorf("%w\n%s", err, v.logTail())
 	}
 	took := time.Since(began)
-	after, err := settle(ctx, v.pid(), t.scale.Settle)
+	after, err := usage.Settle(ctx, v.pid(), t.scale.Settle)
 	if err != nil {
 		return nil, err
 	}

@@ -1,4 +1,4 @@
-package main
+package stats
 
 import (
 	"math/bits"
@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// A histogram counts durations in buckets with a relative width of at most 1.6 %, so its memory
+// A Histogram counts durations in buckets with a relative width of at most 1.6 %, so its memory
 // does not depend on the number of durations. It is safe for concurrent use.
-type histogram struct {
+type Histogram struct {
 	mu struct {
 		sync.Mutex
 		counts  [histogramBuckets]int64
@@ -40,7 +40,8 @@ func bucketEnd(bucket int) time.Duration {
 	return time.Duration((first+1)<<power)*histogramUnit - 1
 }
 
-func (h *histogram) add(d time.Duration) {
+// Add counts a duration.
+func (h *Histogram) Add(d time.Duration) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.mu.counts[bucketOf(d)]++
@@ -48,8 +49,8 @@ func (h *histogram) add(d time.Duration) {
 	h.mu.longest = max(h.mu.longest, d)
 }
 
-// merge adds the counts of another histogram.
-func (h *histogram) merge(other *histogram) {
+// Merge adds the counts of another histogram.
+func (h *Histogram) Merge(other *Histogram) {
 	other.mu.Lock()
 	defer other.mu.Unlock()
 	h.mu.Lock()
@@ -61,16 +62,16 @@ func (h *histogram) merge(other *histogram) {
 	h.mu.longest = max(h.mu.longest, other.mu.longest)
 }
 
-// count returns the number of durations.
-func (h *histogram) count() int {
+// Count returns the number of durations.
+func (h *Histogram) Count() int {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return int(h.mu.total)
 }
 
-// percentile returns a duration that the given share (0 to 1) of all durations does not exceed. It
+// Percentile returns a duration that the given share (0 to 1) of all durations does not exceed. It
 // returns 0 if there are none. For 1, it returns exactly the longest duration.
-func (h *histogram) percentile(share float64) time.Duration {
+func (h *Histogram) Percentile(share float64) time.Duration {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	rank := max(int64(share*float64(h.mu.total)+0.999999), 1)

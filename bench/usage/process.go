@@ -1,4 +1,5 @@
-package main
+// Package usage measures the CPU time, the memory and the disk space of a process from outside.
+package usage
 
 import (
 	"context"
@@ -12,9 +13,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// cpuTime returns the CPU time of a process in user and system mode. /proc/PID/stat only has a
+// CPUTime returns the CPU time of a process in user and system mode. /proc/PID/stat only has a
 // resolution of 10 ms.
-func cpuTime(pid int) (time.Duration, error) {
+func CPUTime(pid int) (time.Duration, error) {
 	// See clock_getcpuclockid(3): the id of the clock consists of the inverted process id and the
 	// type of the clock.
 	const scheduled = 2
@@ -25,8 +26,8 @@ func cpuTime(pid int) (time.Duration, error) {
 	return time.Duration(t.Nano()), nil
 }
 
-// idleTime returns the time for which a core has been idle, with a resolution of 10 ms.
-func idleTime(core int) (time.Duration, error) {
+// IdleTime returns the time for which a core has been idle, with a resolution of 10 ms.
+func IdleTime(core int) (time.Duration, error) {
 	content, err := os.ReadFile("/proc/stat")
 	if err != nil {
 		return 0, err
@@ -50,8 +51,8 @@ func parseIdle(content []byte, core int) (time.Duration, error) {
 	return 0, fmt.Errorf("no core %d in /proc/stat", core)
 }
 
-// residentBytes returns VmRSS of a process.
-func residentBytes(pid int) (int64, error) {
+// ResidentBytes returns VmRSS of a process.
+func ResidentBytes(pid int) (int64, error) {
 	content, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	if err != nil {
 		return 0, err
@@ -70,8 +71,8 @@ func parseStatus(content []byte, name string) (int64, error) {
 	return 0, fmt.Errorf("no %s in /proc/PID/status", name)
 }
 
-// peakBytes returns VmHWM of a process, which is its peak memory since resetPeak.
-func peakBytes(pid int) (int64, error) {
+// PeakBytes returns VmHWM of a process, which is its peak memory since ResetPeak.
+func PeakBytes(pid int) (int64, error) {
 	content, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	if err != nil {
 		return 0, err
@@ -79,8 +80,8 @@ func peakBytes(pid int) (int64, error) {
 	return parseStatus(content, "VmHWM:")
 }
 
-// resetPeak resets the peak memory of a process to its current memory.
-func resetPeak(pid int) error {
+// ResetPeak resets the peak memory of a process to its current memory.
+func ResetPeak(pid int) error {
 	return os.WriteFile(fmt.Sprintf("/proc/%d/clear_refs", pid), []byte("5"), 0)
 }
 
@@ -92,18 +93,18 @@ const (
 	idleShare = 0.05
 )
 
-// settle waits until the process has settled, at most for atMost, and returns its CPU time.
-func settle(ctx context.Context, pid int, atMost time.Duration) (time.Duration, error) {
-	times, err := settleAll(ctx, []int{pid}, atMost)
+// Settle waits until the process has settled, at most for atMost, and returns its CPU time.
+func Settle(ctx context.Context, pid int, atMost time.Duration) (time.Duration, error) {
+	times, err := SettleAll(ctx, []int{pid}, atMost)
 	if err != nil {
 		return 0, err
 	}
 	return times[0], nil
 }
 
-// settleAll waits until all processes together have settled, at most for atMost, and returns the
+// SettleAll waits until all processes together have settled, at most for atMost, and returns the
 // CPU time of each.
-func settleAll(ctx context.Context, pids []int, atMost time.Duration) ([]time.Duration, error) {
+func SettleAll(ctx context.Context, pids []int, atMost time.Duration) ([]time.Duration, error) {
 	deadline := time.Now().Add(atMost)
 	look := min(idleFor, atMost/10)
 	before, err := cpuTimes(pids)
@@ -129,8 +130,8 @@ func settleAll(ctx context.Context, pids []int, atMost time.Duration) ([]time.Du
 	return nil, err
 }
 
-// spent returns the CPU time of all processes between two results of cpuTimes.
-func spent(before, after []time.Duration) (sum time.Duration) {
+// Spent returns the CPU time of all processes between two results of cpuTimes.
+func Spent(before, after []time.Duration) (sum time.Duration) {
 	for i := range after {
 		sum += after[i] - before[i]
 	}
@@ -141,9 +142,18 @@ func cpuTimes(pids []int) ([]time.Duration, error) {
 	times := make([]time.Duration, len(pids))
 	for i, pid := range pids {
 		var err error
-		if times[i], err = cpuTime(pid); err != nil {
+		if times[i], err = CPUTime(pid); err != nil {
 			return nil, err
 		}
 	}
 	return times, nil
+}
+
+// WrittenBytes returns how much a process has written to disks.
+func WrittenBytes(pid int) (bytes int64, err error) {
+	content, err := os.ReadFile(fmt.Sprintf("/proc/%d/io", pid))
+	if err == nil {
+		bytes, err = parseStatus(content, "write_bytes:")
+	}
+	return bytes >> 10, err // parseStatus takes the number for KiB
 }

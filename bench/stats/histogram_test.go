@@ -1,4 +1,4 @@
-package main
+package stats
 
 import (
 	"testing"
@@ -7,32 +7,32 @@ import (
 
 // TestHistogram checks that percentiles are accurate to within a bucket.
 func TestHistogram(t *testing.T) {
-	var all, even, odd histogram
+	var all, even, odd Histogram
 	var exact []time.Duration
 	for i := range 10_000 {
 		d := time.Duration(i*i) * 7 * time.Microsecond // up to 700 s
 		exact = append(exact, d)
 		if i%2 == 0 {
-			even.add(d)
+			even.Add(d)
 		} else {
-			odd.add(d)
+			odd.Add(d)
 		}
 	}
-	all.merge(&even)
-	all.merge(&odd)
+	all.Merge(&even)
+	all.Merge(&odd)
 	for _, share := range []float64{0.001, 0.5, 0.99, 0.999} {
-		got, want := all.percentile(share), percentile(exact, share)
+		got, want := all.Percentile(share), Percentile(exact, share)
 		if got < want || float64(got-want) > 0.017*float64(want)+float64(histogramUnit) {
 			t.Errorf("%v of all is %v, want %v", share, got, want)
 		}
 	}
-	if got := all.percentile(1); got != exact[len(exact)-1] {
+	if got := all.Percentile(1); got != exact[len(exact)-1] {
 		t.Errorf("the longest is %v, want %v", got, exact[len(exact)-1])
 	}
-	if got := all.count(); got != len(exact) {
+	if got := all.Count(); got != len(exact) {
 		t.Errorf("%d durations were counted, want %d", got, len(exact))
 	}
-	if got := new(histogram).percentile(0.5); got != 0 {
+	if got := new(Histogram).Percentile(0.5); got != 0 {
 		t.Errorf("of none: %v", got)
 	}
 }

@@ -1,4 +1,4 @@
-package main
+package kubeobject
 
 import (
 	"bytes"
@@ -46,16 +46,17 @@ func TestTemplate(t *testing.T) {
 // TestObjects checks the sizes of the Kubernetes objects, their compressibility, their timestamps,
 // and that their keys are unique.
 func TestObjects(t *testing.T) {
-	for k, size := range [kinds]int{430, 10 << 10, 10 << 10, 950} {
-		k := kind(k)
-		one, again, other := k.value(nil, 1, time.Hour), k.value(nil, 1, time.Hour+time.Second), k.value(nil, 2, time.Hour)
-		if len(one) != size || k.valueBytes() != size {
+	for k, size := range [Kinds]int{430, 10 << 10, 10 << 10, 950} {
+		k := Kind(k)
+		one, again, other := k.Value(nil, 1, time.Hour), k.Value(nil, 1, time.Hour+time.Second), k.Value(nil, 2,
+			time.Hour)
+		if len(one) != size || k.ValueBytes() != size {
 			t.Errorf("a %v has %d bytes, want %d", k, len(one), size)
 		}
 		if bytes.Equal(one, again) || bytes.Equal(one, other) {
 			t.Errorf("two values of a %v are the same", k)
 		}
-		if at, ok := writtenAt(one); !ok || at != time.Hour {
+		if at, ok := WrittenAt(one); !ok || at != time.Hour {
 			t.Errorf("a %v was written at %v, %v", k, at, ok)
 		}
 		alone := packed(t, one)
@@ -68,13 +69,13 @@ func TestObjects(t *testing.T) {
 		}
 		keys := map[string]bool{}
 		for n := range 50_000 {
-			keys[string(k.key(n))] = true
+			keys[string(k.Key(n))] = true
 		}
 		if len(keys) != 50_000 {
 			t.Errorf("50,000 objects of kind %v have %d keys", k, len(keys))
 		}
 	}
-	if _, ok := writtenAt([]byte("k8s\x00123")); ok {
+	if _, ok := WrittenAt([]byte("k8s\x00123")); ok {
 		t.Error("a cut stamp was taken")
 	}
 	if n := len(watchedPrefixes); n != watchedTypes {

@@ -1,4 +1,4 @@
-package main
+package usage
 
 import (
 	"errors"
@@ -7,9 +7,9 @@ import (
 	"syscall"
 )
 
-// diskBytes returns the disk space of the files in a directory. The server may remove files
+// DiskBytes returns the disk space of the files in a directory. The server may remove files
 // meanwhile.
-func diskBytes(dir string) (total int64, err error) {
+func DiskBytes(dir string) (total int64, err error) {
 	err = filepath.WalkDir(dir, func(_ string, entry fs.DirEntry, err error) error {
 		var info fs.FileInfo
 		if err == nil {

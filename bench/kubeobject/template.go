@@ -1,4 +1,4 @@
-package main
+package kubeobject
 
 import (
 	"bytes"
@@ -67,14 +67,14 @@ func (t *template) appendTo(b []byte, object uint64, now time.Duration) []byte {
 				place[i] = byte('0' + left%10)
 			}
 		} else {
-			hexadecimal(place, object, h.digits)
+			Hexadecimal(place, object, h.digits)
 		}
 	}
 	return b
 }
 
-// hexadecimal fills place with digits that only depend on the object and the number.
-func hexadecimal(place []byte, object, number uint64) {
+// Hexadecimal fills place with digits that only depend on the object and the number.
+func Hexadecimal(place []byte, object, number uint64) {
 	const digits = "0123456789abcdef"
 	for i := range place {
 		if i%16 == 0 {
@@ -102,8 +102,8 @@ const stampDigits = 16
 // stamped is the start of each template's text.
 var stamped = fmt.Sprintf("%s{now:%d} ", stampMark, stampDigits)
 
-// writtenAt returns the time of the write from the start of a value, or from data that contains it.
-func writtenAt(b []byte) (time.Duration, bool) {
+// WrittenAt returns the time of the write from the start of a value, or from data that contains it.
+func WrittenAt(b []byte) (time.Duration, bool) {
 	_, stamp, found := bytes.Cut(b, []byte(stampMark))
 	if !found || len(stamp) < stampDigits {
 		return 0, false
