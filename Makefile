@@ -39,13 +39,13 @@ fuzz: ## every fuzz target for FUZZTIME (30s)
 	@scripts/fuzz.sh
 
 disk-faults: ## the tests of power cuts and failing disks, CRASH_COUNT (20) times
-	@scripts/crash.sh
+	@scripts/disk-faults.sh
 
 simulation: ## whole clusters from new seeds, for SIM_MINUTES (10)
-	@scripts/sim.sh
+	@scripts/simulation.sh
 
 api-simulation: ## locks, leases, permissions and snapshots of whole members under faults, from API_SEEDS (2000) new seeds
-	@scripts/apisim.sh
+	@scripts/api-simulation.sh
 
 chaos: ## CHAOS_KILLS (100) leaders of real clusters killed, within CHAOS_MINUTES (60)
 	@scripts/chaos.sh
@@ -71,7 +71,7 @@ upgrade: ## a cluster under load from each release in RELEASED to this build, ba
 	@scripts/upgrade.sh
 
 planted-bugs: ## plants each fault of test/faults in a copy of the tree; a test of "make test" must catch it
-	@scripts/faults.sh
+	@scripts/planted-bugs.sh
 
 ##@ Longer runs with other programs
 
@@ -83,13 +83,13 @@ etcd-migration: ## migration from every version of etcd and back: ETCDS ("3.4 3.
 	cd test/parity && ETCDS="$${ETCDS:-3.4 3.5 3.6 3.7 3.8}" CUTOVER_KILLS="$${CUTOVER_KILLS:-4}" go test -count=1 -v -timeout 4h -run TestEtcds ./...
 
 etcd-e2e: ## etcd's own end-to-end tests against Holdfast: ETCD_TESTS, a regular expression (all, an hour), each for ETCD_SECONDS (300) at most
-	@scripts/etcd.sh
+	@scripts/etcd-e2e.sh
 
 etcd-robustness: ## etcd's robustness checker on three members under faults, as root: ROBUSTNESS_SCENARIOS (200)
-	@scripts/robustness.sh
+	@scripts/etcd-robustness.sh
 
 kube-storage: ## Kubernetes' own storage tests against Holdfast: APISERVERS ("v0.37.4 v0.38.0"), versions of k8s.io/apiserver
-	@scripts/kubestorage.sh
+	@scripts/kube-storage.sh
 
 apiserver: ## a real kube-apiserver and kubeadm of KUBERNETES_VERSION (v1.37.3), which it builds, as root
 	@scripts/apiserver.sh

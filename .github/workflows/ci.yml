@@ -69,7 +69,7 @@ jobs:
           go install -C test/h2spec tool
       - if: matrix.target == 'kube-load'
         run: scripts/kubernetes.sh
-      - run: scripts/scheduled.sh ${{ matrix.target }}
+      - run: scripts/strict.sh ${{ matrix.target }}
       - if: failure() && matrix.target == 'fuzz'
         uses: actions/upload-artifact@v4
         with:
@@ -108,7 +108,7 @@ jobs:
           for pid in 1 $$; do echo $pid >/sys/fs/cgroup/init/cgroup.procs; done
           for name in $(cat /sys/fs/cgroup/cgroup.controllers); do echo +$name >/sys/fs/cgroup/cgroup.subtree_control; done
           git config --global --add safe.directory /src
-          scripts/scheduled.sh ${{ matrix.target }} </dev/null
+          scripts/strict.sh ${{ matrix.target }} </dev/null
           END
 
   vulnerabilities:

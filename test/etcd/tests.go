@@ -1,7 +1,7 @@
 //go:build e2e
 
-// Package etcd names etcd's own end-to-end tests, and the tools that they run, as dependencies. scripts/etcd.sh builds
-// them from here as they are: nothing of them is copied or changed.
+// Package etcd names etcd's own end-to-end tests, and the tools that they run, as dependencies.
+// scripts/etcd-e2e.sh builds them from here as they are: nothing of them is copied or changed.
 //
 // The folder cache stands in for a module that etcd's test module requires, and that only its integration tests import.
 package etcd

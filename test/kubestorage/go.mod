@@ -1,4 +1,4 @@
-// This module stands in for etcd's server in Kubernetes' storage tests. See scripts/kubestorage.sh.
+// This module stands in for etcd's server in Kubernetes' storage tests. See scripts/kube-storage.sh.
 module go.etcd.io/etcd/server/v3
 
 go 1.26.0

@@ -35,8 +35,8 @@ func TestEveryTargetRuns(t *testing.T) {
 			t.Errorf("a workflow, longer-runs.md or an earlier name refers to make %s, which does not exist", name)
 		}
 	}
-	if strings.Count(workflow, "scripts/scheduled.sh ${{ matrix.target }}") != strings.Count(workflow, "target: [") {
-		t.Error("a job of ci.yml runs its targets without scripts/scheduled.sh, so a skipped test would go unnoticed")
+	if strings.Count(workflow, "scripts/strict.sh ${{ matrix.target }}") != strings.Count(workflow, "target: [") {
+		t.Error("a job of ci.yml runs its targets without scripts/strict.sh, so a skipped test would go unnoticed")
 	}
 }
 

@@ -48,7 +48,7 @@ func TestSkipsInScheduledRuns(t *testing.T) {
 		{"s3", "make s3 runs this test", 0, false},
 		{"soak", "it needs etcd: apt install etcd-server", 0, false},
 	} {
-		run := exec.Command("../../../scripts/scheduled.sh", c.target, "--file=-")
+		run := exec.Command("../../../scripts/strict.sh", c.target, "--file=-")
 		run.Stdin = strings.NewReader(fmt.Sprintf("%s:\n\t@printenv OUTPUT; exit %d\n", c.target, c.exitCode))
 		run.Env = append(run.Environ(), "MAKEFLAGS=", "OUTPUT="+fmt.Sprintf(output, c.reason))
 		out, err := run.CombinedOutput()

@@ -59,7 +59,7 @@ if [ "${1:-}" = run ]; then
 	exit
 fi
 cd "$(dirname "$0")/.."
-self=$PWD/scripts/etcd.sh
+self=$PWD/scripts/etcd-e2e.sh
 work=$(mktemp -d)
 trap '[ -e "$work/failed" ] || rm -rf "$work"' EXIT
 (build "$work")

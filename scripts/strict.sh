@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs a target of the Makefile as the weekly workflow does: "scripts/scheduled.sh soak". It fails if the target fails,
+# Runs a target of the Makefile as the weekly workflow does: "scripts/strict.sh soak". It fails if the target fails,
 # or if a test was skipped that scripts/skips.sh does not allow. Further arguments are passed to make.
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit
