@@ -1,12 +1,12 @@
 #!/usr/bin/env bash
-# Runs a real kube-apiserver and kubeadm of KUBERNETES_VERSION on Holdfast: the tests of test/kube that
-# start an apiserver, and then the kubeadm recipes of scripts/kubelet.sh, which need root. It builds the control
-# plane, kubeadm and kubectl from their Go module, and keeps them in bin/ for the next run. The kubelet is
-# that of scripts/kubelet.sh, which Kubernetes allows to be three minor versions older.
+# Runs a real kube-apiserver and kubeadm of APISERVER_VERSION on Holdfast: the tests of test/kube that start an
+# apiserver, and then the kubeadm recipes of scripts/kubelet.sh, which need root. It builds the control plane, kubeadm
+# and kubectl from their Go module, and keeps them in bin/ for the next run. The kubelet is that of
+# scripts/kubelet.sh, which Kubernetes allows to be three minor versions older.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-version=${KUBERNETES_VERSION:-v1.37.3}
+version=${APISERVER_VERSION:-${KUBERNETES_VERSION:-v1.37.3}}
 export KUBERNETES=$PWD/bin/kubernetes-$version
 
 # In its own repository, k8s.io/kubernetes replaces its staging modules by directories. Here their

@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
-# Repeats the tests of power cuts and failing disks CRASH_COUNT times (default 20), each time with
-# other random seeds. It takes every byte, seed and moment of a crash where the ordinary tests take samples.
+# Repeats the tests of power cuts and failing disks DISK_FAULTS_COUNT times (default 20), each time with other random
+# seeds. It takes every byte, seed and moment of a crash where the ordinary tests take samples.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
 export HOLDFAST_EVERY_BYTE=1 HOLDFAST_POWER_CUTS=2000 HOLDFAST_FAILURES=500 HOLDFAST_DAMAGE=50 HOLDFAST_ALL_ENCRYPTED=1
 export HOLDFAST_WRITE_BACKS=40
-exec go test -count "${CRASH_COUNT:-20}" -timeout "${CRASH_TIMEOUT:-2h}" \
+exec go test -count "${DISK_FAULTS_COUNT:-${CRASH_COUNT:-20}}" -timeout "${DISK_FAULTS_TIMEOUT:-${CRASH_TIMEOUT:-2h}}" \
 	-run 'Crash|PowerCut|Fail|Damage|Flip|Torn|Corrupt|Full|Missing|Witness|Adopted|Stall|Encrypted|SameState|AgreesWithModel' ./...

@@ -11,7 +11,7 @@ for other in ${ENDURANCE_WITH:-}; do
 	case $other in
 	etcd) flags+=(-etcd) ;;
 	previous)
-		binary=$(scripts/released.sh "$(scripts/released.sh | sed -n 1p)")
+		binary=$(scripts/released.sh last)
 		flags+=(-previous "$binary")
 		;;
 	*)

@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# Runs etcd's own end-to-end tests with Holdfast in place of the etcd binary. It takes about an
-# hour. Each test runs in its own process, with a time limit of ETCD_SECONDS (default 300), or a
-# minute if it is known to fail. ETCD_TESTS is a regular expression for names such as
-# common/TestTxnSucc and e2e/TestCtlV3Elect, to run only some tests. The script fails if a test
-# fails that test/etcd/differences.txt does not list. As root, it uses its own network namespace.
+# Runs etcd's own end-to-end tests with Holdfast in place of the etcd binary. It takes about an hour. Each test runs
+# in its own process, with a time limit of ETCD_E2E_SECONDS (default 300), or a minute if it is known to fail.
+# ETCD_E2E_TESTS is a regular expression for names such as common/TestTxnSucc and e2e/TestCtlV3Elect, to run only some
+# tests. The script fails if a test fails that test/etcd/differences.txt does not list. As root, it uses its own
+# network namespace.
 set -euo pipefail
 
 # run runs the tests that build has put into the directory $1.
@@ -14,7 +14,7 @@ run() {
 	[ "$(id -u)" != 0 ] || ip link set lo up
 	while read -r name; do
 		result=FAILED
-		limit=${ETCD_SECONDS:-300}
+		limit=${ETCD_E2E_SECONDS:-${ETCD_SECONDS:-300}}
 		! grep -q "^$name " differences || limit=60
 		(cd "tests/${name%/*}" && exec timeout --foreground -k 5 "$limit" "$1/${name%/*}.test" -bin-dir "$1/bin" -test.v -test.run "^${name#*/}\$") >log 2>&1 || true
 		pkill -9 -f "$1/bin/etcd" || true
@@ -48,8 +48,8 @@ build() {
 	for kind in common e2e; do
 		go test -c -tags e2e -o "$1/$kind.test" "go.etcd.io/etcd/tests/v3/$kind"
 		(cd "$1/tests/$kind" && "$1/$kind.test" -test.list .) | sed -n "s,^Test,$kind/&,p"
-	done | grep -E "${ETCD_TESTS:-.}" >"$1/names" || {
-		echo "No test has a name like $ETCD_TESTS." >&2
+	done | grep -E "${ETCD_E2E_TESTS:-${ETCD_TESTS:-.}}" >"$1/names" || {
+		echo "No test has a name like ${ETCD_E2E_TESTS:-${ETCD_TESTS:-.}}." >&2
 		return 1
 	}
 }

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Runs etcd's robustness checker against three members under faults, in ROBUSTNESS_SCENARIOS
-# scenarios (default 200). ROBUSTNESS_TESTS is a regular expression for go test -run, such as
-# Scenarios/kill-leader. It needs root, and runs in its own network namespace.
+# Runs etcd's robustness checker against three members under faults, in ETCD_ROBUSTNESS_SCENARIOS scenarios (default
+# 200). ETCD_ROBUSTNESS_TESTS is a regular expression for go test -run, such as Scenarios/kill-leader. It needs root,
+# and runs in its own network namespace.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -11,5 +11,6 @@ if [ -z "${HOLDFAST_BINARY:-}" ]; then
 	export HOLDFAST_BINARY=$PWD/bin/test/holdfast
 	go build -buildvcs=false -ldflags='-s -w' -o "$HOLDFAST_BINARY" ./cmd/holdfast
 fi
+export ROBUSTNESS_SCENARIOS=${ETCD_ROBUSTNESS_SCENARIOS:-${ROBUSTNESS_SCENARIOS:-200}}
 cd test/robustness
-go test -count=1 -v -timeout 0 -exec 'unshare --net' -run "${ROBUSTNESS_TESTS:-.}"
+go test -count=1 -v -timeout 0 -exec 'unshare --net' -run "${ETCD_ROBUSTNESS_TESTS:-${ROBUSTNESS_TESTS:-.}}"

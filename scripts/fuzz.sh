@@ -1,12 +1,12 @@
 #!/usr/bin/env bash
-# Runs every fuzz target for FUZZTIME (default 30s), one after the other. Go stores a failing input
-# in the package's testdata/fuzz, and the ordinary tests use it from then on.
+# Runs every fuzz target for FUZZ_TIME (default 30s), one after the other. Go stores a failing input in the package's
+# testdata/fuzz, and the ordinary tests use it from then on.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
 for package in $(go list ./...); do
 	names=$(go test -list '^Fuzz' "$package")
 	for target in $(grep '^Fuzz' <<<"$names" || true); do
-		go test -run '^$' -fuzz "^$target\$" -fuzztime "${FUZZTIME:-30s}" "$package"
+		go test -run '^$' -fuzz "^$target\$" -fuzztime "${FUZZ_TIME:-${FUZZTIME:-30s}}" "$package"
 	done
 done

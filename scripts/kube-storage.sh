@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# Runs Kubernetes' own storage tests against Holdfast, for each version of k8s.io/apiserver in
-# APISERVERS. No file of the tests is changed: test/kubestorage replaces the module of etcd's server,
-# and starts the holdfast binary instead. KUBESTORAGE_TESTS is a regular expression, to run only
-# some tests. Go fetches a newer toolchain if a version needs one, unless GOTOOLCHAIN forbids that.
+# Runs Kubernetes' own storage tests against Holdfast, for each version of k8s.io/apiserver in KUBE_STORAGE_VERSIONS.
+# No file of the tests is changed: test/kubestorage replaces the module of etcd's server, and starts the holdfast
+# binary instead. KUBE_STORAGE_TESTS is a regular expression, to run only some tests. Go fetches a newer toolchain if
+# a version needs one, unless GOTOOLCHAIN forbids that.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 root=$PWD
@@ -15,13 +15,13 @@ if [ -z "${HOLDFAST_BINARY:-}" ]; then
 	go build -o "$HOLDFAST_BINARY" ./cmd/holdfast
 fi
 
-for version in ${APISERVERS:-v0.37.4 v0.38.0}; do
+for version in ${KUBE_STORAGE_VERSIONS:-${APISERVERS:-v0.37.4 v0.38.0}}; do
 	mkdir "$work/$version"
 	cd "$work/$version"
 	go mod init kubestorage 2>/dev/null
 	go mod edit -replace "go.etcd.io/etcd/server/v3=$root/test/kubestorage"
 	go get "k8s.io/apiserver@$version"
-	go test -mod=mod -count=1 -v -timeout 1h -run "${KUBESTORAGE_TESTS:-.}" \
+	go test -mod=mod -count=1 -v -timeout 1h -run "${KUBE_STORAGE_TESTS:-${KUBESTORAGE_TESTS:-.}}" \
 		$storage/etcd3 $storage/cacher $storage/cacher/delegator $storage/storagebackend/factory >log 2>&1 || touch "$work/failed"
 	grep -aE '^(ok|FAIL)\s|^ *--- FAIL' log || tail log
 	passed=$(grep -ac '^ *--- PASS' log || true)

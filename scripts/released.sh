@@ -1,23 +1,43 @@
 #!/usr/bin/env bash
-# Without an argument, lists the commits of the releases, the newest first. With a commit, builds its binary unless
-# bin/releases has it, and prints the path.
+# The one list of the releases. A RELEASE is "last", a version such as 0.2.0, or a commit.
+#
+#   released.sh                    lists the commits of the releases, the newest first
+#   released.sh RELEASE            builds the binary unless bin/releases has it, and prints its path
+#   released.sh --commit RELEASE   prints the commit
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
 releases=(
-	caed660f # 0.5.0
-	e5d433a # 0.4.0
-	358af87 # 0.3.0, the later build
-	a856bc7 # 0.3.0
-	430b341 # 0.2.0
-	3ac0de1 # 0.1.0
+	'caed660f 0.5.0'
+	'e5d433a 0.4.0'
+	'358af87 0.3.0' # the later build
+	'a856bc7 0.3.0'
+	'430b341 0.2.0'
+	'3ac0de1 0.1.0'
 )
 
+commit_of() {
+	local name=$1 release
+	for release in "${releases[@]}"; do
+		if [ "$name" = last ] || [ "$name" = "${release#* }" ]; then
+			name=${release% *}
+			break
+		fi
+	done
+	git rev-parse --quiet --verify "$name^{commit}" || {
+		echo "$1 is neither a release nor a commit in this clone. A shallow clone needs git fetch --unshallow." >&2
+		return 1
+	}
+}
+
 if [ $# = 0 ]; then
-	printf '%s\n' "${releases[@]}"
+	printf '%s\n' "${releases[@]% *}"
+	exit
+elif [ "$1" = --commit ]; then
+	commit_of "${2:?name a release}"
 	exit
 fi
-commit=$(git rev-parse --verify "$1^{commit}")
+commit=$(commit_of "$1")
 binary=$PWD/bin/releases/$commit/holdfast
 if ! [ -x "$binary" ]; then
 	tmp=$(mktemp -d)

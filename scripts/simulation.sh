@@ -1,12 +1,12 @@
 #!/bin/sh
-# Runs the simulator with new seeds for SIM_MINUTES (default 10), SIM_SEEDS (default 100) at a time.
-# The first seed is SIM_FIRST, or derived from the time of day. The script stops at the first
-# failure, which names the seed and the command to repeat it.
+# Runs the simulator with new seeds for SIMULATION_MINUTES (default 10), SIMULATION_SEEDS (default 100) at a time. The
+# first seed is SIMULATION_FIRST, or derived from the time of day. The script stops at the first failure, which names
+# the seed and the command to repeat it.
 set -eu
 cd "$(dirname "$0")/.."
-minutes=${SIM_MINUTES:-10}
-seeds=${SIM_SEEDS:-100}
-first=${SIM_FIRST:-$(($(date +%s) % 1000000000 * 1000))}
+minutes=${SIMULATION_MINUTES:-${SIM_MINUTES:-10}}
+seeds=${SIMULATION_SEEDS:-${SIM_SEEDS:-100}}
+first=${SIMULATION_FIRST:-${SIM_FIRST:-$(($(date +%s) % 1000000000 * 1000))}}
 end=$(($(date +%s) + minutes * 60))
 binary=$(mktemp -d)
 trap 'rm -rf "$binary"' EXIT INT TERM

@@ -1,9 +1,10 @@
 #!/usr/bin/env bash
-# Runs a target of the Makefile as the weekly workflow does: "scripts/strict.sh soak". It fails if the target fails,
-# or if a test was skipped that scripts/skips.sh does not allow. Further arguments are passed to make.
+# Runs a target of the Makefile as "make release-check" and the workflow do: "scripts/strict.sh soak". It fails if the
+# target fails, or if a test was skipped that scripts/skips.sh does not allow. Further arguments are passed to make.
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit
 target=${1:?name a target of the Makefile}
+PATH=$PWD/bin/h2spec:$PATH # from scripts/prerequisites.sh
 
 log=$(mktemp) || exit
 trap 'rm -f "$log"' EXIT

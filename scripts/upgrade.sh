@@ -1,19 +1,19 @@
 #!/usr/bin/env bash
-# Upgrades the members of a cluster under load one after the other, from a release to this build, takes all
-# of them back, upgrades them again and raises the machine version. RELEASED lists the commits of the releases;
-# the default is all of them. Their binaries are kept in bin/releases. A failed release does not stop the others.
+# Upgrades the members of a cluster under load one after the other, from a release to this build, takes all of them
+# back, upgrades them again and raises the machine version. UPGRADE_RELEASES lists the commits of the releases; the
+# default is all of them. Their binaries are kept in bin/releases. A failed release does not stop the others.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
 failed=
-for release in ${RELEASED:-$(scripts/released.sh)}; do
+for release in ${UPGRADE_RELEASES:-${RELEASED:-$(scripts/released.sh)}}; do
 	echo "== from $release"
-	commit=$(git rev-parse --verify "$release^{commit}")
+	commit=$(scripts/released.sh --commit "$release")
 	HOLDFAST_RELEASED=$(scripts/released.sh "$commit")
 	export HOLDFAST_RELEASED
 	tests='TestRollingUpgrade|TestFailoverBesideRelease|TestBackupOfRelease'
 	# The move to a secret and --peers, without a failed request.
-	[[ $commit == 3ac0de1* ]] || tests+='|TestMoveToSecret/from_no_TLS'
+	[[ $commit == "$(scripts/released.sh --commit 0.1.0)" ]] || tests+='|TestMoveToSecret/from_no_TLS'
 	go test -count=1 -v -run "$tests" ./test/e2e || failed+=" $release"
 done
 if [ -n "$failed" ]; then

@@ -5,6 +5,7 @@ on:
     branches: [main]
   pull_request:
   workflow_call: # for a release
+  workflow_dispatch: # for the longer runs, at any time
   schedule:
     - cron: "17 4 * * 1" # for the longer runs, and for new vulnerabilities in unchanged code
 
@@ -33,24 +34,36 @@ jobs:
           init-shell: none
       - run: .ci/run
 
+  # The next two jobs take their suites from test/suites.txt. They are skipped if this job is.
+  list:
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+    runs-on: ubuntu-latest
+    timeout-minutes: 5
+    outputs:
+      container: ${{ steps.names.outputs.container }}
+      sandbox: ${{ steps.names.outputs.sandbox }}
+    steps:
+      - uses: actions/checkout@v5
+      - id: names
+        run: |
+          for machine in container sandbox; do
+            echo "$machine=$(scripts/suites.sh names "$machine" | jq -cRn '[inputs]')"
+          done >>"$GITHUB_OUTPUT"
+
   suites:
-    if: github.event_name == 'schedule'
+    needs: list
     runs-on: ubuntu-latest
     timeout-minutes: 300
     strategy:
       fail-fast: false
       matrix:
-        # docs/dev/longer-runs.md says why the remaining targets of the Makefile are not scheduled.
-        target: [
-          race, fuzz, disk-faults, simulation, api-simulation, chaos, soak, month, endurance, archive-damage,
-          self-healing, upgrade, planted-bugs, parity, etcd-migration, etcd-e2e, etcd-robustness, kube-storage,
-          kube-nospace, kube-load, patroni, client-faults, proxies, s3, overload, low-memory]
+        suite: ${{ fromJSON(needs.list.outputs.container) }}
     container:
       image: golang:1.26-bookworm
       options: --privileged --init
     env:
       GOTOOLCHAIN: auto # Kubernetes 1.38 needs Go 1.27
-      CRASH_COUNT: 2 # each week has new seeds
+      DISK_FAULTS_COUNT: 2 # each week has new seeds
       ENDURANCE_WITH: previous etcd
       ENDURANCE_MEGABYTES: 4 # at the default rate, 0.4.0 could fill the runner's disk
     steps:
@@ -62,20 +75,14 @@ jobs:
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
-      - name: Install the programs without which tests are skipped
-        run: |
-          scripts/packages.sh caddy curl etcd-client etcd-server haproxy openssl procps
-          scripts/clients.sh
-          go install -C test/h2spec tool
-      - if: matrix.target == 'kube-load'
-        run: scripts/kubernetes.sh
-      - run: scripts/strict.sh ${{ matrix.target }}
-      - if: failure() && matrix.target == 'fuzz'
+      - run: scripts/prerequisites.sh
+      - run: scripts/strict.sh ${{ matrix.suite }}
+      - if: failure() && matrix.suite == 'fuzz'
         uses: actions/upload-artifact@v4
         with:
           name: fuzz-findings
           path: "**/testdata/fuzz"
-      - if: always() && matrix.target == 'endurance'
+      - if: always() && matrix.suite == 'endurance'
         uses: actions/upload-artifact@v4
         with:
           name: endurance
@@ -84,13 +91,13 @@ jobs:
             /tmp/holdfast-endurance-*/*/*.log
 
   deployments:
-    if: github.event_name == 'schedule'
+    needs: list
     runs-on: ubuntu-latest
     timeout-minutes: 180
     strategy:
       fail-fast: false
       matrix:
-        target: [kubelet, systemd, apiserver]
+        suite: ${{ fromJSON(needs.list.outputs.sandbox) }}
     steps:
       - uses: actions/checkout@v5
         with:
@@ -108,7 +115,7 @@ jobs:
           for pid in 1 $$; do echo $pid >/sys/fs/cgroup/init/cgroup.procs; done
           for name in $(cat /sys/fs/cgroup/cgroup.controllers); do echo +$name >/sys/fs/cgroup/cgroup.subtree_control; done
           git config --global --add safe.directory /src
-          scripts/strict.sh ${{ matrix.target }} </dev/null
+          scripts/strict.sh ${{ matrix.suite }} </dev/null
           END
 
   vulnerabilities:

@@ -1,4 +1,4 @@
-// Package kubelettest runs the Helm chart and its manual under a real kubelet. "make kubelet" makes the
+// Package kubelettest runs the Helm chart and its manual under a real kubelet. "make chart" makes the
 // cluster in a sandbox, and runs these tests on its node.
 package kubelettest
 
@@ -33,7 +33,7 @@ func TestMain(m *testing.M) {
 	flag.StringVar(&repository, "repository", "", "the root of the sources")
 	flag.Parse()
 	if repository == "" {
-		fmt.Println(`"make kubelet" runs these tests.`)
+		fmt.Println(`"make chart" runs these tests.`)
 		return
 	}
 	m.Run()

@@ -9,34 +9,54 @@ import (
 	"testing"
 )
 
-// Each target of the Makefile runs in a workflow, or docs/dev/longer-runs.md says why it does not.
-func TestEveryTargetRuns(t *testing.T) {
-	makefile := textOf(t, "Makefile")
-	workflow := textOf(t, ".github/workflows/ci.yml")
-	_, reasons, _ := strings.Cut(textOf(t, "docs/dev/longer-runs.md"), "\n## Targets that no workflow names\n")
-	reasons, _, _ = strings.Cut(reasons, "\n## ")
-
-	targets := namesIn(makefile, `(?m)^([\w-]+):`)
-	_, earlier, _ := strings.Cut(makefile, "\n# Earlier names")
-	accounted := slices.Concat(
-		namesIn(textOf(t, ".ci/run"), `scripts/test\.sh (.*)`),
-		namesIn(workflow, `target: \[([^\]]*)\]`),
-		namesIn(textOf(t, ".github/workflows/release.yml"), `run: make (.*)`),
-		namesIn(reasons, "(?m)^\\| (`.*?`) \\| \\S.* \\|$"),
-		namesIn(earlier, `(?m)^([\w-]+): [\w-]+$`),
-	)
-	for _, target := range targets {
-		if !slices.Contains(accounted, target) {
-			t.Errorf("make %s runs in no workflow; add it to ci.yml, or say why not in docs/dev/longer-runs.md", target)
+// A long suite has one name for its target, its script and its variables, and the page describes it.
+func TestSuitesHaveOneName(t *testing.T) {
+	list, page := textOf(t, "test/suites.txt"), textOf(t, "docs/dev/longer-runs.md")
+	format := regexp.MustCompile(`^([a-z0-9-]+) +\| (?:container|sandbox|idle) +\| [^|]+ \|((?: \w+=\S+)*)$`)
+	targets := namesIn(textOf(t, "Makefile"), `(?m)^([\w-]+):`)
+	for _, line := range regexp.MustCompile(`(?m)^[^#\n].*`).FindAllString(list, -1) {
+		row := format.FindStringSubmatch(line)
+		if row == nil {
+			t.Errorf("test/suites.txt has a malformed row: %s", line)
+			continue
+		}
+		suite, settings := row[1], namesIn(row[2], ` (\w+)=`)
+		targets = append(targets, suite)
+		script := textOf(t, "scripts/"+suite+".sh")
+		for _, variable := range settings {
+			if !regexp.MustCompile(`\b` + variable + `\b`).MatchString(script) {
+				t.Errorf("test/suites.txt sets %s, which scripts/%s.sh does not know", variable, suite)
+			}
+		}
+		described := regexp.MustCompile("(?m)^\\| `make " + suite + "` \\|.*\\|(.*)\\|$").FindStringSubmatch(page)
+		if described == nil {
+			t.Errorf("docs/dev/longer-runs.md has no row for make %s", suite)
+			continue
+		}
+		prefix := strings.ToUpper(strings.ReplaceAll(suite, "-", "_")) + "_"
+		for _, variable := range slices.Concat(settings, namesIn(described[1], "`([A-Z][A-Z0-9_]+)`")) {
+			if !strings.HasPrefix(variable, prefix) {
+				t.Errorf("the variable %s of make %s must begin with %s", variable, suite, prefix)
+			}
 		}
 	}
-	for _, name := range slices.Concat(accounted, namesIn(earlier, `(?m): ([\w-]+)$`)) {
+	renamed := namesIn(textOf(t, "scripts/earlier-names.mk"), `(?m)^[\w-]+: (.*)`)
+	for _, name := range slices.Concat(renamed, namesIn(page, "`make ([\\w-]+)")) {
 		if !slices.Contains(targets, name) {
-			t.Errorf("a workflow, longer-runs.md or an earlier name refers to make %s, which does not exist", name)
+			t.Errorf("longer-runs.md or an earlier name refers to make %s, which does not exist", name)
 		}
 	}
-	if strings.Count(workflow, "scripts/strict.sh ${{ matrix.target }}") != strings.Count(workflow, "target: [") {
-		t.Error("a job of ci.yml runs its targets without scripts/strict.sh, so a skipped test would go unnoticed")
+}
+
+// The workflow takes its suites from the list, and notices skipped tests.
+func TestWorkflowRunsTheList(t *testing.T) {
+	workflow := textOf(t, ".github/workflows/ci.yml")
+	machines := namesIn(workflow, `suite: \$\{\{ fromJSON\(needs\.list\.outputs\.(\w+)\)`)
+	if !slices.Equal(machines, []string{"container", "sandbox"}) {
+		t.Errorf("ci.yml runs the suites of the machines %q, want container and sandbox", machines)
+	}
+	if strings.Count(workflow, "scripts/strict.sh ${{ matrix.suite }}") != len(machines) {
+		t.Error("a job of ci.yml runs its suites without scripts/strict.sh, so a skipped test would go unnoticed")
 	}
 }
 

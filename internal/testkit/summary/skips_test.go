@@ -25,8 +25,8 @@ func TestSkipsInCI(t *testing.T) {
 	}
 }
 
-// A scheduled run fails if its target fails, or skips a test that it should have run.
-func TestSkipsInScheduledRuns(t *testing.T) {
+// A strict run fails if its target fails, or skips a test that it should have run.
+func TestSkipsInStrictRuns(t *testing.T) {
 	// Another test writes between the reason for the skip and the skip's result.
 	const output = `=== RUN   TestA/case
     a_test.go:1: by design: an earlier message
