@@ -40,7 +40,7 @@ stage_parity() {
 }
 
 stage_processes() {
-	need etcd-server etcd-client python3-etcd3 curl git iproute2 openssl nginx-light haproxy caddy
+	need etcd-server etcd-client python3-etcd3 curl git iproute2 nftables openssl nginx-light haproxy caddy
 	scripts/clients.sh || [ -z "${CI:-}" ]
 	local package found=() code=0
 	# Only the packages that have such a test are linked.

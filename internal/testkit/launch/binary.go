@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"syscall"
 
@@ -34,25 +35,45 @@ func Build(name string, flags ...string) (string, error) {
 		return "", err
 	}
 	path := filepath.Join(root, "bin", "test", name)
+	return path, takeTurn(path, func() error {
+		// scripts/test.sh builds the binary with the same flags before the first test.
+		build := []string{"build", "-buildvcs=false", "-ldflags=-s -w", "-o", path}
+		_, err := runInRepository("go", slices.Concat(build, flags, []string{"./cmd/holdfast"})...)
+		return err
+	})
+}
+
+// takeTurn calls build while no other process builds the file at path.
+func takeTurn(path string, build func() error) error {
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
-		return "", err
+		return err
 	}
 	lock, err := os.Create(path + ".lock")
 	if err != nil {
-		return "", err
+		return err
 	}
 	defer lock.Close()
 	if err := syscall.Flock(int(lock.Fd()), syscall.LOCK_EX); err != nil {
-		return "", fmt.Errorf("lock %s: %w", lock.Name(), err)
+		return fmt.Errorf("lock %s: %w", lock.Name(), err)
 	}
 	defer platform.ReleaseFlock(lock)
-	// scripts/test.sh builds the binary with the same flags before the first test.
-	build := exec.Command("go", slices.Concat([]string{"build", "-buildvcs=false", "-ldflags=-s -w", "-o", path}, flags, []string{"./cmd/holdfast"})...)
-	build.Dir = root
-	if words, err := build.CombinedOutput(); err != nil {
-		return "", fmt.Errorf("go build ./cmd/holdfast: %w\n%s", err, words)
+	return build()
+}
+
+// runInRepository runs a program in the root of the checkout, and returns its standard output.
+func runInRepository(program string, args ...string) (string, error) {
+	root, err := repository()
+	if err != nil {
+		return "", err
 	}
-	return path, nil
+	var failures strings.Builder
+	cmd := exec.Command(program, args...)
+	cmd.Dir, cmd.Stderr = root, &failures
+	out, err := cmd.Output()
+	if err != nil {
+		return "", fmt.Errorf("%s: %w\n%s", cmd, err, &failures)
+	}
+	return strings.TrimSpace(string(out)), nil
 }
 
 // repository returns the root of the checkout around the working directory.

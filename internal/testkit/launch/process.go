@@ -1,16 +1,10 @@
-// Package launch builds the holdfast binary, finds free ports and starts processes, for the tests of
-// all modules. It imports only the standard library, so that the nested modules can use it. Tests of
-// the main module use it through package servertest.
-//
-//	L1  No process outlives the process that has started it, however that ends.
-//	L2  All tests of a checkout share one binary, which is linked again only if its sources change.
-//	L3  No other test gets a port until its owner releases it.
 package launch
 
 import (
 	"errors"
 	"os"
 	"os/exec"
+	"runtime"
 	"slices"
 	"strings"
 	"syscall"
@@ -34,31 +28,54 @@ type Process struct {
 }
 
 // Start starts cmd. If cmd has no environment, it gets Environment.
-func Start(cmd *exec.Cmd) (*Process, error) {
+func Start(cmd *exec.Cmd) (*Process, error) { return start(cmd, nil, nil) }
+
+// start starts cmd in a network and behind a filter. Both may be nil.
+func start(cmd *exec.Cmd, network *Network, filter *callFilter) (*Process, error) {
 	if cmd.Env == nil {
 		cmd.Env = Environment()
 	}
 	Tie(cmd)
-	if err := cmd.Start(); err != nil {
+	p := &Process{Cmd: cmd, done: make(chan struct{})}
+	started := make(chan error, 2)
+	go func() {
+		defer close(p.done)
+		started <- network.Do(func() error {
+			// The end of this thread would kill the process, so no other goroutine may have it meanwhile.
+			runtime.LockOSThread()
+			defer runtime.UnlockOSThread()
+			if filter != nil {
+				if err := filter.install(p.done); err != nil {
+					return err
+				}
+			}
+			if err := cmd.Start(); err != nil {
+				return err
+			}
+			started <- nil
+			p.err = cmd.Wait()
+			return nil
+		})
+	}()
+	if err := <-started; err != nil {
 		return nil, err
 	}
-	p := &Process{Cmd: cmd, done: make(chan struct{})}
-	go func() {
-		p.err = cmd.Wait()
-		close(p.done)
-	}()
 	return p, nil
 }
 
 // StartLogged is like Start, and appends the output of the process to a file.
 func StartLogged(cmd *exec.Cmd, log string) (*Process, error) {
-	file, err := os.OpenFile(log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	file, err := openLog(log)
 	if err != nil {
 		return nil, err
 	}
 	defer file.Close()
 	cmd.Stdout, cmd.Stderr = file, file
 	return Start(cmd)
+}
+
+func openLog(path string) (*os.File, error) {
+	return os.OpenFile(path, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 }
 
 // Done returns a channel that is closed when the process has ended.

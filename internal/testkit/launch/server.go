@@ -1,0 +1,124 @@
+package launch
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+)
+
+// ErrUnavailable is part of each error that says that this machine lacks a privilege or a program.
+var ErrUnavailable = errors.New("not possible on this machine")
+
+// DebianEtcd is the version of etcd in Debian's packages.
+const DebianEtcd = "3.4"
+
+// A Server is a program that members can run.
+type Server struct {
+	Name   string // in reports and the names of files
+	Binary string
+	// Command returns the command line of a member. The member's Flags are appended to it.
+	Command func(m *Member) []string
+}
+
+// Holdfast returns a binary of Holdfast as a server, with default settings except for flags.
+func Holdfast(binary string, flags ...string) Server {
+	return Server{Name: "holdfast", Binary: binary, Command: func(m *Member) []string {
+		return slices.Concat([]string{binary, "serve", "--log-format", "json"}, m.placeFlags(), flags)
+	}}
+}
+
+// Etcd returns a binary of etcd as a server, with default settings except for flags.
+func Etcd(binary string, flags ...string) Server {
+	return Server{Name: "etcd", Binary: binary, Command: func(m *Member) []string {
+		return slices.Concat([]string{binary}, m.placeFlags(), flags)
+	}}
+}
+
+// placeFlags returns the flags for the member's directory, addresses, cluster and certificates.
+func (m *Member) placeFlags() []string {
+	flags := []string{"--data-dir", m.Dir,
+		"--listen-client-urls", m.ClientURL(), "--advertise-client-urls", m.ClientURL(),
+		"--listen-peer-urls", m.PeerURL(), "--initial-advertise-peer-urls", m.AdvertisedPeerURL(),
+		"--initial-cluster", cmp.Or(m.InitialCluster, m.entry())}
+	if m.Name != defaultName {
+		flags = append(flags, "--name", m.Name)
+	}
+	if m.State == "existing" {
+		flags = append(flags, "--initial-cluster-state", m.State)
+	}
+	return append(flags, m.TLS.flags()...)
+}
+
+// ThisBuild returns the Holdfast of Binary.
+func ThisBuild() (Server, error) {
+	binary, err := Binary()
+	return Holdfast(binary), err
+}
+
+// LastRelease returns the binary that HOLDFAST_RELEASED names. Without that variable it returns the newest release,
+// which is built once for each checkout.
+func LastRelease() (Server, error) {
+	binary := os.Getenv("HOLDFAST_RELEASED")
+	if binary == "" {
+		var err error
+		if binary, err = runInRepository("scripts/released.sh", "last"); err != nil {
+			return Server{}, err
+		}
+	}
+	binary, err := filepath.Abs(binary)
+	s := Holdfast(binary)
+	s.Name = "release"
+	return s, err
+}
+
+// EtcdVersion returns a version of etcd, such as 3.7.
+func EtcdVersion(version string) (Server, error) {
+	binary, err := EtcdProgram(version, "server")
+	return Etcd(binary), err
+}
+
+// EtcdProgram returns the path of the program "server", "etcdctl" or "etcdutl" of a version of etcd. DebianEtcd must be
+// installed. The other versions are built into bin/etcds, or only once into ETCDS_DIR if that is set.
+func EtcdProgram(version, program string) (string, error) {
+	if version == DebianEtcd {
+		return debianProgram(program)
+	}
+	root, err := repository()
+	if err != nil {
+		return "", err
+	}
+	kept := os.Getenv("ETCDS_DIR")
+	path, err := filepath.Abs(filepath.Join(cmp.Or(kept, filepath.Join(root, "bin", "etcds")), version, program))
+	if err != nil {
+		return "", err
+	}
+	return path, takeTurn(path, func() error {
+		if _, err := os.Stat(path); err == nil && kept != "" {
+			return nil
+		}
+		_, err := runInRepository("go", "build", "-C", "test/parity/etcds/v"+version,
+			"-ldflags=-s -w", "-o", path, "go.etcd.io/etcd/"+program+"/v3")
+		return err
+	})
+}
+
+func debianProgram(program string) (string, error) {
+	name := "etcdctl" // which also does the work of the later etcdutl
+	if program == "server" {
+		name = "etcd"
+	}
+	path, err := exec.LookPath(name)
+	if err != nil {
+		return "", fmt.Errorf("%w: it needs etcd: apt install etcd-server etcd-client", ErrUnavailable)
+	}
+	out, err := exec.Command("etcd", "--version").Output()
+	if err != nil || !strings.Contains(string(out), "etcd Version: "+DebianEtcd+".") {
+		return "", fmt.Errorf("%w: etcd is not of version %s: %s, %v", ErrUnavailable, DebianEtcd, out, err)
+	}
+	return path, nil
+}
