@@ -13,6 +13,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"holdfast/internal/daemon"
+	"holdfast/internal/testkit/hardware"
 	"holdfast/internal/testkit/memnet"
 	"holdfast/internal/testkit/servertest"
 )
@@ -135,6 +136,15 @@ func (c *Cluster) Isolate(m *Member) {
 	for _, other := range c.Others(m) {
 		c.Net.Cut(m.Host, other.Host)
 		c.Net.Cut(other.Host, m.Host)
+	}
+}
+
+// UnevenLinks gives each direction between two members this delay. Clients stay near. Net.HealAll ends it.
+func (c *Cluster) UnevenLinks(delay hardware.Latency) {
+	for _, from := range c.Members {
+		for _, to := range c.Others(from) {
+			c.Net.DelayUnevenly(from.Host, to.Host, func() time.Duration { return delay.Draw(nil) })
+		}
 	}
 }
 

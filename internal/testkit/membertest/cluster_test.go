@@ -3,10 +3,13 @@ package membertest
 import (
 	"context"
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"holdfast/internal/testkit/hardware"
 )
 
 // Each fault of the harness keeps the leader from acknowledging a write, and the cluster has all
@@ -66,6 +69,37 @@ func TestFaults(t *testing.T) {
 					t.Errorf("the watch ends with %v", r.Err())
 				}
 			})
+		})
+	}
+}
+
+// On uneven disks or links no write fails, and the times of the writes show the hardware.
+func TestUnevenHardware(t *testing.T) {
+	latency := hardware.Latency{Min: 10 * time.Millisecond, Max: 100 * time.Millisecond}
+	for name, begin := range map[string]func(c *Cluster){
+		"links": func(c *Cluster) { c.UnevenLinks(latency) },
+		"disks": func(c *Cluster) {
+			for _, m := range c.Members {
+				m.UnevenDisk(latency)
+			}
+		},
+	} {
+		RunVirtual(t, name, func(t *testing.T) {
+			c := StartCluster(t, 3)
+			client := c.Client(c.Leader())
+			c.Put(client, "key", "connected")
+			begin(c)
+			var took []time.Duration
+			for range 40 {
+				began := time.Now()
+				if _, err := client.Put(t.Context(), "key", "value"); err != nil {
+					t.Fatal(err)
+				}
+				took = append(took, time.Since(began))
+			}
+			if least := slices.Min(took); least < latency.Min || slices.Max(took)-least < 2*latency.Min {
+				t.Errorf("the writes took %v", took)
+			}
 		})
 	}
 }

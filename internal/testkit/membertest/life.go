@@ -17,6 +17,7 @@ import (
 	"go.uber.org/zap/zaptest/observer"
 
 	"holdfast/internal/daemon"
+	"holdfast/internal/testkit/hardware"
 	"holdfast/internal/testkit/memnet"
 	"holdfast/internal/testkit/servertest"
 )
@@ -49,7 +50,7 @@ type life struct {
 		sockets []io.Closer
 		killed  bool
 		stalled chan struct{} // closed when the disk goes on; nil if it does not stall
-		slow    time.Duration
+		slow    hardware.Latency
 	}
 }
 
@@ -180,20 +181,23 @@ func (m *Member) StallDisk() {
 }
 
 // SlowDisk makes each sync of a launched member take d, until ResumeDisk.
-func (m *Member) SlowDisk(d time.Duration) {
+func (m *Member) SlowDisk(d time.Duration) { m.UnevenDisk(hardware.Latency{Min: d}) }
+
+// UnevenDisk is like SlowDisk, and draws the time of each sync anew.
+func (m *Member) UnevenDisk(latency hardware.Latency) {
 	m.life.mu.Lock()
 	defer m.life.mu.Unlock()
-	m.life.mu.slow = d
+	m.life.mu.slow = latency
 }
 
-// ResumeDisk ends StallDisk and SlowDisk.
+// ResumeDisk ends StallDisk, SlowDisk and UnevenDisk.
 func (m *Member) ResumeDisk() {
 	m.life.mu.Lock()
 	defer m.life.mu.Unlock()
 	if m.life.mu.stalled != nil {
 		close(m.life.mu.stalled)
 	}
-	m.life.mu.stalled, m.life.mu.slow = nil, 0
+	m.life.mu.stalled, m.life.mu.slow = nil, hardware.Latency{}
 }
 
 // cleanUp ends the member, and prints the end of its log if the test has failed.
@@ -217,7 +221,7 @@ func (l *life) delaySync(op errorfs.Op) error {
 	if stalled != nil {
 		<-stalled
 	}
-	time.Sleep(slow)
+	time.Sleep(slow.Draw(nil))
 	return nil
 }
 

@@ -64,10 +64,10 @@ func (l *link) passes(s segment) bool { return !l.cut && (l.mtu == 0 || len(s.da
 func (c *conn) send(data []byte) {
 	s := segment{data: data}
 	if c.link.passes(s) {
-		s.arrives = time.Now().Add(c.link.delay)
+		s.arrives = time.Now().Add(c.link.delay())
 		if c.link.rate > 0 {
 			c.busyUntil = time.Now().Add(max(time.Until(c.busyUntil), 0) + time.Duration(len(data))*time.Second/time.Duration(c.link.rate))
-			s.arrives = c.busyUntil.Add(c.link.delay)
+			s.arrives = c.busyUntil.Add(c.link.delay())
 		}
 	}
 	c.sent, c.unread = append(c.sent, s), c.unread+len(data)
@@ -78,7 +78,7 @@ func (c *conn) send(data []byte) {
 func (c *conn) release() {
 	for i := range c.sent {
 		if c.link.passes(c.sent[i]) && c.sent[i].arrives.IsZero() {
-			c.sent[i].arrives = time.Now().Add(c.link.delay)
+			c.sent[i].arrives = time.Now().Add(c.link.delay())
 		}
 	}
 	c.changed.Broadcast()

@@ -30,6 +30,8 @@ import (
 // while a client sends requests in a loop.
 const DefaultDelay = time.Millisecond
 
+func defaultDelay() time.Duration { return DefaultDelay }
+
 // Network connects hosts. Its methods may be called from any goroutine.
 type Network struct {
 	mu        sync.Mutex // guards all state of the network, its links and its connections
@@ -44,7 +46,7 @@ type Network struct {
 
 // link is the state of the way from one host to another.
 type link struct {
-	delay        time.Duration
+	delay        func() time.Duration
 	cut, refuses bool
 	mtu, rate    int // 0 means no limit
 }
@@ -77,7 +79,7 @@ func (n *Network) Host(name string) *Host {
 func (n *Network) link(from, to *Host) *link {
 	key := [2]*Host{from, to}
 	if n.links[key] == nil {
-		n.links[key] = &link{delay: DefaultDelay}
+		n.links[key] = &link{delay: defaultDelay}
 	}
 	return n.links[key]
 }
@@ -91,9 +93,14 @@ func (n *Network) Cut(from, to *Host) {
 
 // Delay sets how long bytes take from one host to another.
 func (n *Network) Delay(from, to *Host, d time.Duration) {
+	n.DelayUnevenly(from, to, func() time.Duration { return d })
+}
+
+// DelayUnevenly is like Delay, and calls draw for each write. A late write holds back those behind it (K1).
+func (n *Network) DelayUnevenly(from, to *Host, draw func() time.Duration) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.link(from, to).delay = d
+	n.link(from, to).delay = draw
 }
 
 // LoseLarge holds back each write of more than mtu bytes from one host to another, and all that follows it on its connection.
@@ -133,7 +140,7 @@ func (n *Network) Refuse(from, to *Host) {
 func (n *Network) Heal(from, to *Host) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	*n.link(from, to) = link{delay: DefaultDelay}
+	*n.link(from, to) = link{delay: defaultDelay}
 	n.resume()
 }
 
@@ -142,7 +149,7 @@ func (n *Network) HealAll() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for _, l := range n.links {
-		*l = link{delay: DefaultDelay}
+		*l = link{delay: defaultDelay}
 	}
 	n.resume()
 }
@@ -230,7 +237,7 @@ func (h *Host) Dial(ctx context.Context, network, address string) (net.Conn, err
 		case there.cut || back.cut:
 			waited = false
 		case !waited:
-			answered = time.After(there.delay + back.delay)
+			answered = time.After(there.delay() + back.delay())
 		case l == nil || there.refuses:
 			n.mu.Unlock()
 			return nil, &net.OpError{Op: "dial", Net: network, Addr: a, Err: os.NewSyscallError("connect", syscall.ECONNREFUSED)}

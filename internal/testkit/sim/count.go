@@ -23,7 +23,7 @@ var Wanted = []string{
 	"stopped for a bad disk", "refused for want of room", "requests of unknown fate", "progress notifications", "flipped bits", "refused to start from damage",
 	"worlds with auth", "refused for want of rights", "worlds of five members", "indexes of keys", "members with packed values",
 	"encrypted members with packed values",
-	"firewalls", "leaders found gone", "hand-overs by priority", "lasting faults",
+	"firewalls", "leaders found gone", "hand-overs by priority", "lasting faults", "worlds with uneven hardware",
 }
 
 // takenLease is a lease that exists after its first grant. The machine refuses every further grant

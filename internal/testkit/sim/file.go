@@ -186,7 +186,7 @@ func (d *disk) wait(name string) {
 	// Each file has its own random numbers, because two of the member's goroutines may sync at the
 	// same time.
 	s := d.w.source("sync " + d.host.name + " " + name)
-	took := s.between(50*time.Microsecond, 2*time.Millisecond)
+	took := s.between(50*time.Microsecond, 2*time.Millisecond) + s.latency(d.w.o.SyncLatency)
 	d.mu.Lock()
 	if d.mu.left {
 		d.mu.Unlock()

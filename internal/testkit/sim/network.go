@@ -73,7 +73,7 @@ func (n *network) link(from, to *host) *link {
 // travel draws how long a frame takes. No frame overtakes another one of its class.
 func (n *network) travel(l *link, c transport.Class) time.Duration {
 	s := l.source[c]
-	d := s.between(100*time.Microsecond, 3*time.Millisecond)
+	d := s.between(100*time.Microsecond, 3*time.Millisecond) + s.latency(n.w.o.LinkDelay)
 	if s.chance(2) {
 		d += s.between(0, 40*time.Millisecond)
 	}

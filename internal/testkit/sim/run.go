@@ -28,6 +28,9 @@ const lastingOf = 16
 func Seed(t *testing.T, seed uint64, o Options) (Result, string) {
 	cryptotest.SetGlobalRandom(t, seed)
 	var text string
+	if seed%unevenOf == 0 {
+		text = o.takeUnevenHardware(t, seed/unevenOf)
+	}
 	if o.Members == 0 && seed%fifthOf == 5 {
 		o.Members = 5
 	}
@@ -49,9 +52,12 @@ func Seed(t *testing.T, seed uint64, o Options) (Result, string) {
 		if o.Members == 5 {
 			w.count("worlds of five members")
 		}
+		if seed%unevenOf == 0 {
+			w.count("worlds with uneven hardware")
+		}
 		span := time.Duration(3+dice.IntN(4)) * time.Second
 		p := newPlan(w, span)
-		text = p.String()
+		text += p.String()
 		w.plan = p
 		load := newWorkload(w, 3+dice.IntN(4), time.Duration(20+dice.IntN(80))*time.Millisecond)
 		load.start(3+dice.IntN(3), 1+dice.IntN(2), 3)

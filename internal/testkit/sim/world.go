@@ -22,6 +22,7 @@ import (
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/machine"
 	"holdfast/internal/state/member"
+	"holdfast/internal/testkit/hardware"
 	"holdfast/internal/testkit/memnet"
 	"holdfast/internal/testkit/sim/check"
 )
@@ -31,6 +32,9 @@ type Options struct {
 	Members   int           // at the start; 0 means 3
 	Heartbeat time.Duration // 0 means 100 ms
 	Election  time.Duration // 0 means 1 s
+
+	// SyncLatency and LinkDelay are added to each sync and each frame. They are no faults, so they are never healed.
+	SyncLatency, LinkDelay hardware.Latency
 
 	// Priorities are the leader priorities of the first hosts. Those of the others are 0.
 	Priorities []int8
