@@ -6,8 +6,8 @@
 //	H3  No mount, loop device, namespace or device process outlives the program and its children, however they end.
 //	H4  A link keeps the order of what it delivers.
 //
-// Disk and Network need Linux and root, and a program that uses Disk begins with Init. DelaySyncs and CopyLate need no
-// privileges, and model only latency. Tests usually choose their hardware by name, through package launch.
+// Disk and Network need Linux and root, and a program that uses Disk begins with Init. Tests usually choose their
+// hardware by name through package launch, which can also add a Latency without root.
 package hardware
 
 import "errors"

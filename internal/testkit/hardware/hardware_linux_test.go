@@ -118,7 +118,7 @@ func TestKilledOwnerIntegration(t *testing.T) {
 	}
 }
 
-// TCP between sites has the link's delay and is counted, and a cut stops it (H1).
+// TCP between sites has the link's delay and is counted (H1).
 func TestNetworkIntegration(t *testing.T) {
 	n := NewNetwork(Link{Delay: Latency{Min: 20 * ms, Max: 25 * ms}})
 	defer func() { check(t, n.Close()) }()
@@ -141,8 +141,8 @@ func TestNetworkIntegration(t *testing.T) {
 			conn.Close()
 		}
 	}()
-	fetch := func(from *Host, limit time.Duration) error {
-		ctx, cancel := context.WithTimeout(t.Context(), limit)
+	fetch := func(from *Host) error {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		conn, err := from.Dial(ctx, address)
 		if err != nil {
@@ -156,37 +156,12 @@ func TestNetworkIntegration(t *testing.T) {
 		return err
 	}
 
-	n.SetCut(far, server, true)
-	check(t, fetch(near, time.Minute))
-	if err := fetch(far, 200*ms); err == nil || n.Bytes() != 0 {
-		t.Errorf("%d bytes have passed a cut link: %v", n.Bytes(), err)
+	check(t, fetch(near))
+	if n.Bytes() != 0 {
+		t.Errorf("%d bytes within a site were counted", n.Bytes())
 	}
-	n.SetCut(far, server, false)
-	takesAtLeast(t, 80*ms, func() error { return fetch(far, time.Minute) })
+	takesAtLeast(t, 80*ms, func() error { return fetch(far) })
 	if n.Bytes() < int64(len(data)) {
 		t.Errorf("only %d bytes were counted", n.Bytes())
 	}
-}
-
-// Syncs are delayed without privileges (H1).
-func TestDelaySyncs(t *testing.T) {
-	file, err := os.Create(filepath.Join(t.TempDir(), "file"))
-	check(t, err)
-	defer file.Close()
-	check(t, DelaySyncs(Latency{Min: 50 * ms}))
-	takesAtLeast(t, 50*ms, file.Sync)
-}
-
-// A relay with uneven delays delivers everything, in order (H1, H4).
-func TestCopyLate(t *testing.T) {
-	data := noise(2 << 20)
-	out, in := io.Pipe()
-	takesAtLeast(t, 20*ms, func() error {
-		go CopyLate(in, io.NopCloser(bytes.NewReader(data)), Latency{Min: 20 * ms, Max: 40 * ms})
-		got, err := io.ReadAll(out)
-		if !bytes.Equal(got, data) {
-			t.Error("the data has changed")
-		}
-		return err
-	})
 }

@@ -52,12 +52,6 @@ func openTUN() (*os.File, error) {
 	return os.NewFile(uintptr(fd), tunName), nil
 }
 
-// Enter moves the calling goroutine to the host until it ends. The sockets and processes that it makes stay there.
-func (h *Host) Enter() error {
-	runtime.LockOSThread()
-	return enterNetwork(h.namespace)
-}
-
 // Do calls f on the host. The sockets and processes that f itself makes stay there.
 func (h *Host) Do(f func() error) error {
 	done := make(chan error)
@@ -72,7 +66,8 @@ func (h *Host) visit(f func() error) error {
 		return err
 	}
 	defer home.Close()
-	if err = h.Enter(); err == nil {
+	runtime.LockOSThread()
+	if err = enterNetwork(h.namespace); err == nil {
 		err = f()
 	}
 	if enterNetwork(home) == nil {

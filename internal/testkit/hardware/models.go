@@ -27,7 +27,7 @@ type Limits struct {
 	Latency              Latency // of each request; it overlaps with that of other requests
 }
 
-// SyncLatency approximates a sync of one block on the idle device, for DelaySyncs and for simulated disks.
+// SyncLatency approximates a sync of one block on the idle device, for tests that only delay syncs.
 func (m DiskModel) SyncLatency() Latency {
 	var sum Latency
 	for _, part := range []Latency{m.Write.Latency, m.Seek, m.Flush} {

@@ -31,7 +31,6 @@ type Network struct {
 	mu    sync.Mutex
 	hosts map[netip.Addr]*Host
 	wires map[[2]int]*wire // by the sites of sender and receiver
-	cut   map[[2]*Host]bool
 	bytes int64
 }
 
@@ -44,7 +43,7 @@ type Host struct {
 
 // NewNetwork returns a network without hosts.
 func NewNetwork(link Link) *Network {
-	return &Network{link: link, hosts: map[netip.Addr]*Host{}, wires: map[[2]int]*wire{}, cut: map[[2]*Host]bool{}}
+	return &Network{link: link, hosts: map[netip.Addr]*Host{}, wires: map[[2]int]*wire{}}
 }
 
 // AddHost adds a host at a site. Sites count from 0.
@@ -62,13 +61,6 @@ func (n *Network) AddHost(site int) (*Host, error) {
 	n.hosts[h.ip] = h
 	n.running.Go(func() { n.forward(h) })
 	return h, nil
-}
-
-// SetCut says whether the packets from one host to another are dropped. The sender is not told.
-func (n *Network) SetCut(from, to *Host, cut bool) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.cut[[2]*Host{from, to}] = cut
 }
 
 // Bytes returns how much has been sent between sites, with the headers of IP and TCP.
@@ -112,7 +104,7 @@ func (n *Network) route(from *Host, data []byte) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	to := n.hosts[netip.AddrFrom4([4]byte(data[virtioHeader+16:]))]
-	if to == nil || n.cut[[2]*Host{from, to}] {
+	if to == nil {
 		return
 	}
 	if to.site == from.site {

@@ -4,22 +4,14 @@ package hardware
 
 import "time"
 
-var syncCalls []uint32
-
 // Init has nothing to prepare on this system.
 func Init() {}
-
-// HoldCalls needs Linux.
-func HoldCalls([]uint32, func(Call)) error { return ErrUnavailable }
 
 // Remount needs Linux.
 func (*Disk) Remount() error { return ErrUnavailable }
 
 // Sync needs Linux.
 func (*Disk) Sync() error { return ErrUnavailable }
-
-// Enter needs Linux.
-func (*Host) Enter() error { return ErrUnavailable }
 
 // Do needs Linux.
 func (*Host) Do(func() error) error { return ErrUnavailable }
