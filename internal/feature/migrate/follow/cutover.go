@@ -302,6 +302,9 @@ func (f *Follower) prepare(ctx context.Context, r *source.Remote, now *machine.F
 	if err := f.syncPasswords(ctx, now, false); err != nil {
 		return err
 	}
+	if err := f.endGuardOfSource(ctx, r); err != nil {
+		return err
+	}
 	latest, err := r.Revision(ctx)
 	if err == nil {
 		f.awaitRevision(ctx, latest, source.CallTimeout)

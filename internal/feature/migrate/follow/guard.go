@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.uber.org/zap"
@@ -27,7 +28,7 @@ const guardInterval = time.Second
 // lost may come back without one. The fence is then raised, and writes that were made there are reported.
 func (f *Follower) guardSource(ctx context.Context, now *machine.Following) {
 	g := &sourceGuard{Follower: f, now: now}
-	f.watchSource(ctx, now, g.check, f.relayLeases)
+	f.watchSource(ctx, now, g.check, g.relayLeases)
 }
 
 // watchBroken keeps track of the revision of a source that cannot be followed, until ctx ends, another member
@@ -66,11 +67,14 @@ type sourceGuard struct {
 	*Follower
 	now   *machine.Following
 	users usersVersion // at the previous check
+
+	// released is set while the cluster at the source's endpoints is not this one's to guard; see mayFence.
+	released atomic.Bool
 }
 
 // check restores a missing fence, and logs an error if the source's keys, users or roles changed after the cut-over.
 func (g *sourceGuard) check(ctx context.Context, r *source.Remote) error {
-	if err := g.keepFence(ctx, r); err != nil {
+	if err := g.keepFence(ctx, r); err != nil || g.released.Load() {
 		return err
 	}
 	latest, err := r.Revision(ctx)
@@ -105,7 +109,17 @@ func (g *sourceGuard) keepFence(ctx context.Context, r *source.Remote) error {
 		return err
 	}
 	fence := g.now.FenceOf(g.now.Last)
-	if slices.Contains(fences, fence) {
+	// The id of the fence is random, so only the cluster from which this one has taken over lists it.
+	listed, guarded := slices.Contains(fences, fence), true
+	if !listed {
+		if guarded, err = g.mayFence(ctx, r); err != nil {
+			return err
+		}
+	}
+	if g.released.Store(!guarded); !guarded {
+		return nil
+	}
+	if listed {
 		if err := r.RefusesWrites(ctx); !errors.Is(err, source.ErrAcceptsWrites) {
 			return err
 		}

@@ -100,10 +100,15 @@ type leaseRelay struct {
 }
 
 // relayLeases watches the leases of the source until ctx ends.
-func (f *Follower) relayLeases(ctx context.Context, now *machine.Following) {
-	s := &leaseRelay{Follower: f, leases: map[ident.LeaseID]*sourceLease{}}
+func (g *sourceGuard) relayLeases(ctx context.Context, now *machine.Following) {
+	s := &leaseRelay{Follower: g.Follower, leases: map[ident.LeaseID]*sourceLease{}}
 	for ; ctx.Err() == nil; throttle.Sleep(ctx, leaseTick) {
-		err := f.link.Call(ctx, now.Source, source.CallTimeout, s.tick)
+		if g.released.Load() { // renewals would keep the leases of another cluster from ever expiring
+			s.leases, s.remote = nil, nil
+			s.publish()
+			continue
+		}
+		err := g.link.Call(ctx, now.Source, source.CallTimeout, s.tick)
 		s.publish()
 		if err != nil { // the members of the source are stopped sooner or later
 			throttle.Sleep(ctx, leaseTick)

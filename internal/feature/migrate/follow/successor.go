@@ -1,0 +1,76 @@
+package follow
+
+import (
+	"context"
+	"fmt"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"holdfast/internal/feature/migrate/source"
+	"holdfast/internal/holdfastpb"
+	"holdfast/internal/state/machine"
+)
+
+// To go back to a former source, an operator empties it, lets it follow this cluster, and cuts over. The rebuilt
+// cluster has the endpoints and the id of the former source, because both follow from its flags. This file keeps it
+// from being fenced as that source.
+
+// migrationOf returns the migration state of the cluster at r. It is empty for an etcd.
+func migrationOf(ctx context.Context, r *source.Remote) (*holdfastpb.FollowStateResponse, error) {
+	state, err := holdfastpb.NewFollowClient(r.Conn).State(ctx, &holdfastpb.FollowStateRequest{})
+	switch {
+	case status.Code(err) == codes.Unimplemented:
+		return &holdfastpb.FollowStateResponse{}, nil
+	case err != nil:
+		return nil, fmt.Errorf("ask the source for the state of its own migration: %w", err)
+	}
+	return state, nil
+}
+
+// mayFence reports whether this cluster may stop the writes of the one at r, which has the id of its former source but
+// lacks its fence.
+func (g *sourceGuard) mayFence(ctx context.Context, r *source.Remote) (bool, error) {
+	theirs, err := migrationOf(ctx, r)
+	if err != nil {
+		return false, err
+	}
+	// A cluster that takes over from this one fences it first. So this cluster's state must be read after the other's.
+	if err := g.Node.ReadIndex(ctx); err != nil {
+		return false, err
+	}
+	return outranks(g.Node.Following(), theirs), nil
+}
+
+// outranks reports whether the writes belong to a cluster in the state own rather than to one in the state theirs.
+func outranks(own *machine.Following, theirs *holdfastpb.FollowStateResponse) bool {
+	if own.State != machine.TookOver || len(own.Fences) > 0 { // it has forgotten the source, or has handed over
+		return false
+	}
+	switch theirs.State {
+	case machine.Follows.String(), machine.Broken.String(): // it has no writes of its own
+		return false
+	case machine.TookOver.String():
+		// Revisions continue through cut-overs, so they tell which was the later one. That matters after
+		// --source-is-lost, which leaves the lost cluster without a fence.
+		began := theirs.FinalRevision
+		if theirs.SourceWasLost {
+			began += lostRaise
+		}
+		return began <= int64(own.Final+own.Raised)
+	}
+	return true
+}
+
+// endGuardOfSource comes before a cut-over. If the source has once taken over from a cluster with this one's id, it is
+// told to forget that. A source that runs a release up to 0.5.0 would otherwise fence this cluster after the cut-over.
+func (f *Follower) endGuardOfSource(ctx context.Context, r *source.Remote) error {
+	theirs, err := migrationOf(ctx, r)
+	if err != nil || theirs.State != machine.TookOver.String() || theirs.Source != uint64(f.Node.ClusterID()) {
+		return err
+	}
+	if _, err := holdfastpb.NewFollowClient(r.Conn).End(ctx, &holdfastpb.FollowEndRequest{}); err != nil {
+		return fmt.Errorf("make the source forget the cluster that it has taken over from: %w", err)
+	}
+	return nil
+}
