@@ -118,6 +118,9 @@ func (m *Member) watchForOtherClusters(ctx context.Context) {
 			s.Peers, _ = m.place.list.URLs() // the last good list will do
 		}
 		urls := survey.OtherClusters(ctx, m.surveyClient(), survey.StatusOf(m.node, m.transport.Met), s)
+		urls = append(urls, m.rivals.urls(m.transport.IsForeign)...)
+		slices.Sort(urls)
+		urls = slices.Compact(urls)
 		if before, _ := m.otherClusters.Swap(urls).([]string); len(urls) > len(before) {
 			m.logger.Error("there are two clusters, and clients may write to both: stop the members with the wrong data directory", zap.Strings("other-cluster", urls))
 		}
@@ -131,13 +134,18 @@ func (m *Member) linger(ctx context.Context) error {
 	if !m.lingers {
 		return nil
 	}
-	select {
-	case <-time.After(time.Until(m.peerPorts.opened.Add(reconnectWindow))):
-		return nil
-	case <-m.node.Failed():
-		return m.node.Status().Failed
-	case <-ctx.Done():
-		return fmt.Errorf("start: %w", context.Cause(ctx))
+	window := time.After(time.Until(m.peerPorts.opened.Add(reconnectWindow)))
+	for {
+		select {
+		case <-window:
+			if stops := m.rivals.awaitVerdict(ctx); !stops && ctx.Err() == nil {
+				return nil
+			}
+		case <-m.node.Failed():
+			return m.node.Status().Failed
+		case <-ctx.Done():
+			return fmt.Errorf("start: %w", context.Cause(ctx))
+		}
 	}
 }
 

@@ -100,6 +100,7 @@ type Member struct {
 	startup     *startup
 	tasks       *tasks
 	place       *place
+	rivals      *rivals
 	certs       *certificates
 	sockets     *sockets
 	peerPorts   *peerPorts
@@ -171,6 +172,7 @@ func newMember(c Config, o Options) *Member {
 		logger:   cmp.Or(o.Logger, zap.NewNop()),
 		registry: prometheus.NewRegistry(),
 		tasks:    newTasks(),
+		rivals:   newRivals(),
 		done:     make(chan struct{}),
 	}
 	if m.fs == vfs.Default {

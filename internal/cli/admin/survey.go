@@ -18,7 +18,7 @@ import (
 func warnOfRunningClusters(cmd *cobra.Command, o restore.Options, r restore.Result) {
 	warn := func(text string) { fmt.Fprintf(cmd.ErrOrStderr(), "Warning: %s.\n", text) }
 	d := survey.Directory{Path: o.DataDir, Identity: survey.Identity{Cluster: survey.ID(r.Identity.Cluster), Member: survey.ID(r.Identity.Member),
-		Incarnation: survey.ID(r.Identity.Incarnation)}}
+		Incarnation: survey.ID(r.Identity.Incarnation)}, Restored: true}
 	var s survey.Settings
 	for _, m := range o.Members {
 		one := member.Member{PeerURLs: config.URLStrings(m.PeerURLs)}

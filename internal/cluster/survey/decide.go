@@ -46,7 +46,9 @@ func say(action Action, format string, args ...any) Verdict {
 func Decide(d Directory, s Settings, answers []Answer) (v Verdict) {
 	withData := filter(answers, func(a Answer) bool { return a.Err == nil && a.Cluster != 0 && !s.isOwn(a) })
 	sameCluster := filter(withData, func(a Answer) bool { return !a.Etcd && together(d.Identity, a.Identity) })
-	removed := d.Removed || slices.ContainsFunc(sameCluster, func(a Answer) bool { return slices.Contains(a.Removed, d.Member) })
+	removed := d.Removed || slices.ContainsFunc(sameCluster, func(a Answer) bool {
+		return slices.Contains(a.Removed, d.Member) && !d.disregards(a, withData)
+	})
 	switch {
 	case d.Cluster != 0: // the directory holds a member
 		if v = resume(d, s, answers, withData); v.Action == Serve && removed && s.Listed && !s.Force {
@@ -80,7 +82,9 @@ func resume(d Directory, s Settings, answers, withData []Answer) Verdict {
 	})
 	forcing := filter(sameClusterID, func(a Answer) bool { return a.Forces })
 	foreignPeers := from(foreign, s.Peers)
-	foreignWithOwnID := filter(foreign, func(a Answer) bool { return a.Cluster != d.Cluster && a.member(d.Member) != nil })
+	foreignWithOwnID := filter(foreign, func(a Answer) bool {
+		return a.Cluster != d.Cluster && a.member(d.Member) != nil && !d.disregards(a, withData)
+	})
 	// inPlace is false for a copy that rehearses a recovery: it is not at a member's URL, or the original answers at
 	// the one in its flags.
 	inPlace := slices.ContainsFunc(answers, s.isOwn) || s.Listed && len(from(sameClusterID, s.Peers)) > 0 ||
@@ -197,12 +201,18 @@ func together(a, b Identity) bool {
 
 // hasMajority reports whether the answers come from a majority of the voters that one of them knows.
 func hasMajority(answers []Answer) bool {
-	return slices.ContainsFunc(answers, func(a Answer) bool {
-		voters := filter(a.Members, func(m Member) bool { return !m.IsLearner })
-		return IsMajority(len(filter(voters, func(m Member) bool {
-			return slices.ContainsFunc(answers, func(b Answer) bool { return b.Member == m.ID && together(a.Identity, b.Identity) })
-		})), len(voters))
+	return slices.ContainsFunc(answers, func(a Answer) bool { return a.hasMajorityIn(answers) })
+}
+
+// hasMajorityIn reports whether the answers come from a majority of the voters that this member knows.
+func (s *Status) hasMajorityIn(answers []Answer) bool {
+	voters := filter(s.Members, func(m Member) bool { return !m.IsLearner })
+	answering := filter(voters, func(m Member) bool {
+		return slices.ContainsFunc(answers, func(a Answer) bool {
+			return a.Member == m.ID && together(s.Identity, a.Identity)
+		})
 	})
+	return IsMajority(len(answering), len(voters))
 }
 
 // IsMajority reports whether so many of the voters keep a cluster from being replaced by force (V2).

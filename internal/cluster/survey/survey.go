@@ -9,6 +9,8 @@
 //	    Of members that start with it at the same time, at most one is forced.
 //	V3  The refusals of V1 and V2 are recorded. Only the operator lifts them.
 //	V4  A member of another founding, with the same ids but other directories, never decides about this one.
+//	V5  A restored directory is not stopped, disowned or replaced because a peer without a quorum knows its id from
+//	    before the restore. V1 still holds for a cluster of one.
 //	H1  An empty directory never takes over the id of a member that has run.
 //	H2  A list founds a cluster only after every listed member has answered that it is empty and has the same list.
 //
@@ -131,6 +133,7 @@ type Directory struct {
 	Members  []member.Member // as stored, without the removed ones
 	ServedAt []string        // the peer URLs at which it has served
 	Forced   bool            // --force-new-cluster was applied at the last start
+	Restored bool            // a restore has made it
 	Removed  bool            // an earlier round of this start has learned that the member was removed
 
 	Refusal   datadir.Refusal

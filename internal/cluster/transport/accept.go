@@ -87,15 +87,20 @@ func (t *Transport) answerHello(conn net.Conn, h hello) {
 	var p *peer
 	var why error
 	if w.status == statusAccepted {
+		w.status, why = t.compareIncarnations(h)
+	}
+	postponed := w.status == statusAccepted && t.awaitsAcceptance(h)
+	if w.status == statusAccepted && !postponed {
 		p, w.status, why = t.admit(conn, h)
 	}
 	_, err := conn.Write(w.encode())
-	if w.status != statusAccepted {
-		why = cmp.Or(why, errors.New(w.status.String()))
-		t.reject(conn.RemoteAddr(), fmt.Errorf("it identifies as member %v of cluster %v and wants to reach member %v: %w", h.from, h.cluster, h.to, why))
-		if errors.Is(why, ErrDataLost) {
-			t.handler.Refused(h.from, fmt.Errorf("member %v says: %w", h.from, why))
+	if postponed && err == nil {
+		if conn, err = t.awaitAcceptance(conn); err == nil {
+			p, w.status, why = t.admit(conn, h)
 		}
+	}
+	if w.status != statusAccepted {
+		t.refuse(conn, h, cmp.Or(why, errors.New(w.status.String())))
 		return
 	}
 	if err != nil || h.probeOnly {
@@ -111,17 +116,32 @@ func (t *Transport) answerHello(conn net.Conn, h hello) {
 	t.serve(conn, h, p)
 }
 
-// admit returns the peer that has sent a valid hello, or why it is refused. Each data directory has a random
-// incarnation; if either side knows the other by a different one, data was lost. A connection that the peer
-// opens for this member's use (reverse) must also authenticate the peer.
-func (t *Transport) admit(conn net.Conn, h hello) (*peer, status, error) {
+// refuse logs why a peer's connection is refused. If the peer knows this member by another data directory, the handler
+// is told.
+func (t *Transport) refuse(conn net.Conn, h hello, why error) {
+	t.reject(conn.RemoteAddr(), fmt.Errorf("it identifies as member %v of cluster %v and wants to reach member %v: %w",
+		h.from, h.cluster, h.to, why))
+	if errors.Is(why, ErrDataLost) {
+		t.handler.Refused(h.from, why)
+	}
+	t.settle(why, h.urls)
+}
+
+// compareIncarnations refuses a hello if either side knows the other by a different incarnation.
+func (t *Transport) compareIncarnations(h hello) (status, error) {
 	if incarnationsDiffer(t.incarnations.of(h.from), h.incarnation) {
-		return nil, statusDataLost, errors.New("it has another data directory than before: it has lost its data, or it belongs to a cluster " +
-			"that was bootstrapped separately with the same list and token")
+		return statusDataLost, errors.New("it has another data directory than before: it has lost its data or was " +
+			"restored, or it belongs to a cluster that was bootstrapped separately with the same list and token")
 	}
 	if incarnationsDiffer(h.known, t.config.Identity.Incarnation) {
-		return nil, statusDataLost, ErrDataLost
+		return statusDataLost, t.dispute(h.from, h.incarnation, fmt.Errorf("member %v says: %w", h.from, ErrDataLost))
 	}
+	return statusAccepted, nil
+}
+
+// admit records the incarnation of the peer that has sent a valid hello, and returns the peer, or why it is refused. A
+// connection that the peer opens for this member's use (reverse) must also authenticate the peer.
+func (t *Transport) admit(conn net.Conn, h hello) (*peer, status, error) {
 	p := t.peerForHello(h)
 	if p == nil {
 		return nil, statusBusy, nil

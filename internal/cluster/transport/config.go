@@ -26,6 +26,9 @@ type Config struct {
 	URLs []string
 	// Hello has this member's versions, which it sends to the others.
 	Hello Hello
+	// MustYield is required with Hello.Restored. It reports whether this member must stop for the peer at urls, which
+	// refuses it (P10). It may block, and is called concurrently.
+	MustYield func(ctx context.Context, urls []string) bool
 	// ClientTLS returns the TLS settings for connecting to https and unixs URLs with that host. It
 	// is called for each connection. If it is nil, such URLs cannot be used.
 	ClientTLS func(host string) *tls.Config

@@ -72,7 +72,7 @@ func (t *Transport) dialURL(ctx context.Context, id ident.MemberID, peerURL stri
 			_ = conn.Close()
 		}
 	}
-	return nil, Hello{}, err
+	return nil, Hello{}, t.dispute(w.member, w.incarnation, err)
 }
 
 // exchangeHellos connects to a URL, sends h and reads the answer.

@@ -29,6 +29,8 @@
 //	P9  A peer is reported as gone if a connection to its URLs has ended, all its URLs refuse a new
 //	    one, and its own connections for messages have ended. The report follows the last message
 //	    of those connections, and is made once until the peer is reached again.
+//	P10 A restored member is told to stop by a peer with data from before the restore only if
+//	    Config.MustYield agrees. It does not record the incarnation of a peer that refuses it.
 //
 // This member opens one connection of each class to a peer. The peer's messages arrive on connections that the peer
 // opens. On each connection, messages flow in one direction, and answers to probes, calls and snapshots in the other:

@@ -52,6 +52,7 @@ const (
 	helloExisting // Hello.Existing; also a flag of a helloReply
 	helloPriority // a byte with Hello.Priority follows the flags; also a flag of a helloReply
 	helloReports  // Hello.Reports; also a flag of a helloReply
+	helloRestored // Hello.Restored; also a flag of a helloReply
 )
 
 // status is the answer to a hello.
@@ -109,7 +110,8 @@ func (h hello) encode() []byte {
 
 // flags returns the flags that a hello and its answer have in common.
 func (h Hello) flags() byte {
-	return flagIf(h.Existing, helloExisting) | flagIf(h.Priority != 0, helloPriority) | flagIf(h.Reports, helloReports)
+	return flagIf(h.Existing, helloExisting) | flagIf(h.Priority != 0, helloPriority) |
+		flagIf(h.Reports, helloReports) | flagIf(h.Restored, helloRestored)
 }
 
 // appendFlags appends the flags of h together with others, and the fields that they announce.
@@ -125,6 +127,7 @@ func (h Hello) appendFlags(b []byte, others byte) []byte {
 func (h *Hello) readFlags(d *codec.Reader) byte {
 	flags := d.Byte()
 	h.Existing, h.Reports = flags&helloExisting != 0, flags&helloReports != 0
+	h.Restored = flags&helloRestored != 0
 	if flags&helloPriority != 0 {
 		h.Priority = int8(d.Byte())
 	}
@@ -279,6 +282,8 @@ func (h hello) rejectionError(w helloReply, url string) error {
 	switch {
 	case other && (w.status == statusDataLost || w.status == statusRemoved):
 		return fmt.Errorf("member %v at %s: %w; %s", w.member, url, ErrOtherFounding, otherFoundingAdvice)
+	case other && w.versions.Restored:
+		return &restoredPeerError{w.member}
 	case other:
 		return fmt.Errorf("at %s is %w", url, peerDataLost(w.member))
 	case w.status == statusRemoved:

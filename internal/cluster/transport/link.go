@@ -81,6 +81,7 @@ func (l *link) run(ctx context.Context) {
 				pause = backoff.next()
 			}
 			if l.class == ClassUrgent {
+				t.settle(err, l.p.urls())
 				l.p.logUnreachable(err)
 				t.expireUnlisted(l.p)
 			}

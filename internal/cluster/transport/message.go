@@ -100,6 +100,8 @@ type Hello struct {
 	Priority int8
 	// Reports means that the member sends and accepts KindHealth. Older releases never set it.
 	Reports bool
+	// Restored means that a restore has made the member's data directory. Releases up to 0.5.0 never set it.
+	Restored bool
 	// Version is the version of the member's build, for logs. At most 64 bytes are sent.
 	Version string
 }

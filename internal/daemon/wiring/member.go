@@ -114,6 +114,7 @@ type Identity struct {
 	Incarnations     map[ident.MemberID]uint64
 	SaveIncarnations func(map[ident.MemberID]uint64) error // must be durable; never called concurrently
 	New              bool                                  // the member bootstraps a cluster that still waits for its first machine version
+	Restored         bool                                  // a restore has made its data directory
 }
 
 // Sizes are the sizes of files and of what is kept in memory for them. Zero values mean the defaults. Tests on a file
@@ -251,7 +252,8 @@ func (m *Member) open() error {
 		} else if err != nil {
 			return err
 		}
-		if others, err = m.o.Transport(Identity{id, incarnations, dir.SetIncarnations, newCluster != 0}); err != nil {
+		own := Identity{id, incarnations, dir.SetIncarnations, newCluster != 0, m.marks.Restored}
+		if others, err = m.o.Transport(own); err != nil {
 			return err
 		}
 	}

@@ -14,7 +14,6 @@ import (
 	"holdfast/internal/cluster/replica"
 	"holdfast/internal/cluster/survey"
 	"holdfast/internal/config"
-	"holdfast/internal/lib/event"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/member"
@@ -32,7 +31,9 @@ func (m *Member) openMember() error {
 			return err
 		}
 	}
-	err = m.openData()
+	if err = m.openData(); err == nil && !fresh {
+		m.markEarlierRestore()
+	}
 	if err == nil && m.config.ForceNewCluster && m.storeDamaged {
 		// It could not apply the removal of the others. With those entries in its log, it would also deny its vote to members that return.
 		return errors.New("--force-new-cluster cannot use this member, because its store is damaged; nothing was changed: leave the flag out, and use " +
@@ -56,18 +57,6 @@ func (m *Member) openMember() error {
 	return m.forceNewCluster()
 }
 
-// reportRestore records the start of a cluster that has revisions although none of its members has ever run. A member
-// that has just joined has not run either, but its store has the names of the others.
-func (m *Member) reportRestore() {
-	named := func(one member.Member) bool { return one.Name != "" }
-	revision := m.state.KV().Revision()
-	if revision <= 1 || m.hasRun() || slices.ContainsFunc(m.state.Members(), named) {
-		return
-	}
-	m.o.Events.Send(event.Event{Kind: event.Restored, Subject: fmt.Sprint("restore ", revision),
-		What: event.Textf("the cluster began with restored or imported data, at revision %d", revision)})
-}
-
 // resume asks Options.Resume whether the member in the data directory may run,
 // and passes it the members that the directory knows. m.state is nil if the
 // store could not be opened.
@@ -87,6 +76,7 @@ func (m *Member) resume() (b Bootstrap, err error) {
 	if err != nil {
 		return b, err
 	}
+	d.Restored = m.marks.Restored
 	return m.o.Resume(m.dir, d)
 }
 

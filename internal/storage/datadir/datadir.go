@@ -10,6 +10,7 @@
 //	STORE          name of the current store directory, for example store-1
 //	INITIALISING   only during the creation: what to remove if it is interrupted
 //	RESTORING      only during a restore, or after an interrupted one: a member does not start
+//	RESTORED       only if a restore has made the directory
 //	FORCED         from the start with which the member became a cluster of its own until the next normal start
 //	QUARANTINE     only while the current store is known to be wrong, with the reason (see Quarantine)
 //	INCARNATIONS   known incarnations of the other members
@@ -138,7 +139,7 @@ const (
 
 // sealedNames are the text files of the directory. Each is written through a temporary file.
 var sealedNames = []string{formatName, keysName, storeName, markerName, restoringName, forcedName, quarantineName, incarnationsName, disownedName, newClusterName, walDirName,
-	divergedName, noSpaceName,
+	divergedName, noSpaceName, restoredName,
 	pledgeName, WitnessName, RefusalName, servedName, removingName, memberName}
 
 // Options are the settings for opening a directory.

@@ -45,6 +45,7 @@ func TestGolden(t *testing.T) {
 		"OWNER.v1":        encodeList(ownerMagic, []string{"/var/lib/holdfast/member"}, "path"),
 		"REFUSED.v1":      encodeList(refusalMagic, []string{"a majority answers", "https://b:2380"}, "cause", "url"),
 		"SERVED.v1":       encodeList(servedMagic, []string{"https://b:2380"}, "url"),
+		"RESTORED.v1":     seal(restoredMagic),
 		"REMOVING.v1":     seal(removingMagic, "folder 1f-2"),
 	}
 	for name, content := range files {

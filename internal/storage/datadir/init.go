@@ -29,7 +29,8 @@ func (d *Dir) Init(id ident.Identity, name string, makeBoth func(logDir, storeDi
 		return fmt.Errorf("make the data directory %s: %w", d.path, err)
 	}
 	// If somebody has removed only the data, these files are not about the new member.
-	stale := []string{disownedName, divergedName, RefusalName, servedName, incarnationsName, newClusterName, walDirName}
+	stale := []string{disownedName, divergedName, RefusalName, servedName, incarnationsName, newClusterName, walDirName,
+		restoredName}
 	if err := d.removeMarks(stale...); err != nil {
 		return err
 	}

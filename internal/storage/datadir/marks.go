@@ -6,10 +6,12 @@ type Marks struct {
 	RanOutOfSpace bool       // see Dir.SetRanOutOfSpace
 	Divergence    string     // the proof that a leader lacks entries that the member has committed, or ""
 	NewCluster    uint32     // version of the state machine with which a new cluster must begin, or 0
+	Restored      bool       // see Dir.Restored
 }
 
-// Marks reads the files DISOWNED, QUARANTINE, DIVERGED, NOSPACE and NEW. An error means that the member must not
-// start: one of them is damaged or unreadable, the log is that of another directory, or the cluster refuses the directory (ErrDisowned).
+// Marks reads the files DISOWNED, QUARANTINE, DIVERGED, NOSPACE, RESTORED and NEW. An error means that the member
+// must not start: one of them is damaged or unreadable, the log is that of another directory, or the cluster
+// refuses the directory (ErrDisowned).
 // The member's start and the checks of a stopped member all call it, so that they agree.
 func (d *Dir) Marks() (m Marks, err error) {
 	if err := d.CheckOwned(); err != nil {
@@ -25,6 +27,9 @@ func (d *Dir) Marks() (m Marks, err error) {
 		return m, err
 	}
 	if m.Divergence, err = d.Divergence(); err != nil {
+		return Marks{}, err
+	}
+	if m.Restored, err = d.Restored(); err != nil {
 		return Marks{}, err
 	}
 	m.NewCluster, err = d.NewCluster()

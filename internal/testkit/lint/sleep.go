@@ -17,6 +17,7 @@ var sleepers = map[string]string{
 	"internal/daemon/onefulldisk_test.go":                  onlyInBubbles,
 	"internal/daemon/wrongguess_test.go":                   onlyInBubbles,
 	"internal/daemon/mistakes_test.go":                     onlyInBubbles,
+	"internal/daemon/restored_test.go":                     onlyInBubbles,
 	"internal/cli/admin/ledger_test.go":                    onlyInBubbles,
 	"internal/feature/recovery/objstore/stall_test.go":     onlyInBubbles,
 	"internal/daemon/wiring/throttle_test.go":              onlyInBubbles,

@@ -75,6 +75,9 @@ func (b *storeBuilder) createDataDir(create, complete func() error) (r Result, e
 		if err != nil {
 			return err
 		}
+		if err := dir.SetRestored(); err != nil {
+			return err
+		}
 		return wal.Create(o.FS, logDir, id, at, wal.Options{Cipher: dir.LogCipher()})
 	})
 	if err != nil {

@@ -1,0 +1,77 @@
+package daemon
+
+import (
+	"context"
+	"maps"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/semaphore"
+
+	"holdfast/internal/cluster/survey"
+	"holdfast/internal/lib/ident"
+)
+
+// rivalLifetime is how long a rival is reported after its last refusal. It connects every few seconds while it runs.
+const rivalLifetime = 15 * time.Second
+
+// rivals are the peers that refuse this restored member, because they have data from before the restore.
+type rivals struct {
+	asking   *semaphore.Weighted // held while a rival is asked for its quorum
+	outvoted atomic.Bool         // a rival has a quorum, so the member is about to stop
+
+	mu   sync.Mutex
+	seen map[rivalAt]time.Time // when each has last refused this member
+}
+
+// rivalAt is a rival with the peer URL at which it has answered.
+type rivalAt struct {
+	id  ident.MemberID
+	url string
+}
+
+func newRivals() *rivals {
+	return &rivals{asking: semaphore.NewWeighted(1), seen: map[rivalAt]time.Time{}}
+}
+
+// mustYield is transport.Config.MustYield.
+func (m *Member) mustYield(ctx context.Context, urls []string) bool {
+	r := m.rivals
+	if !r.asking.TryAcquire(1) {
+		return false // the rival repeats its refusal
+	}
+	defer r.asking.Release(1)
+	rival, yield := survey.AskRival(ctx, m.surveyClient(), survey.StatusOf(m.node, m.transport.Met), urls)
+	if rival.Member != 0 {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.seen[rivalAt{ident.MemberID(rival.Member), strings.ToValidUTF8(rival.From, "?")}] = time.Now()
+	}
+	if yield {
+		r.outvoted.Store(true)
+	}
+	return yield
+}
+
+// awaitVerdict waits for a running call of mustYield. It reports whether any call has said that the member must stop.
+func (r *rivals) awaitVerdict(ctx context.Context) bool {
+	if r.asking.Acquire(ctx, 1) == nil {
+		r.asking.Release(1)
+	}
+	return r.outvoted.Load()
+}
+
+// urls returns the peer URLs of the recent rivals, except those that are reported by their ids.
+func (r *rivals) urls(reported func(ident.MemberID) bool) (urls []string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	maps.DeleteFunc(r.seen, func(_ rivalAt, at time.Time) bool { return time.Since(at) > rivalLifetime })
+	for rival := range r.seen {
+		if !reported(rival.id) {
+			urls = append(urls, rival.url)
+		}
+	}
+	return urls
+}
