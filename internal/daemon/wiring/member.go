@@ -399,6 +399,7 @@ func (m *Member) openStore(path string) (*store.DB, error) {
 		BlockCacheBytes:   m.config.BlockCacheBytes,
 		MemTableBytes:     min(m.o.Sizes.MemTableBytes, uint64(m.config.MostMemTableBytes())),
 		LevelBytes:        m.o.Sizes.LevelBytes,
+		ReserveBytes:      m.minFree,
 		MaxOpenFiles:      min(store.DefaultMaxOpenFiles, filelimit.Reserved()/4),
 		InlineVersions:    m.config.LittleMemory(),
 		Logf:              func(format string, args ...any) { m.o.Logger.Debug(fmt.Sprintf(format, args...)) },

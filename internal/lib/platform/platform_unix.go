@@ -41,6 +41,29 @@ func UnlinkedSize(fd Descriptor) int64 {
 	return s.Size
 }
 
+// ReleasePreallocated frees the disk space that is reserved behind the end of a file, to which nobody writes any more.
+// It truncates the file to the size that it has, so no byte changes. descriptor returns the file's present descriptor.
+func ReleasePreallocated(descriptor func() uintptr) error {
+	fd := descriptor()
+	own, err := unix.FcntlInt(fd, unix.F_DUPFD_CLOEXEC, 0)
+	if err == nil {
+		defer unix.Close(own)
+	}
+	// Package keepfs may have moved the writer to a copy, which has no reserved space. The old number may then belong
+	// to another file, which must not be truncated.
+	if descriptor() != fd {
+		return nil
+	}
+	var s unix.Stat_t
+	if err == nil {
+		err = unix.Fstat(own, &s)
+	}
+	if err != nil {
+		return err
+	}
+	return unix.Ftruncate(own, s.Size)
+}
+
 // LacksInodes reports whether the file system of path limits the number of its files, and can create fewer than want.
 func LacksInodes(path string, want uint64) bool {
 	var s unix.Statfs_t

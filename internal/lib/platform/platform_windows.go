@@ -21,6 +21,9 @@ func Owner(fs.FileInfo) (uid, gid uint32, ok bool) { return 0, 0, false }
 // UnlinkedSize returns 0, because the file may still have a name.
 func UnlinkedSize(Descriptor) int64 { return 0 }
 
+// ReleasePreallocated does nothing, because no space is reserved for files.
+func ReleasePreallocated(func() uintptr) error { return nil }
+
 // LacksInodes reports that the number of files is not limited.
 func LacksInodes(string, uint64) bool { return false }
 

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -49,15 +50,14 @@ func (db *DB) UseBlobs() {
 	db.useBlobs.Do(func() { wakeup.Signal(db.monitor.changed) })
 }
 
-// blobPolicy tells Pebble what the next flush or merge does with large values. A blob file is removed when no table
-// refers to it, so only a merge that copies values frees the deleted ones beside them. Pebble's own rewriting of blob
-// files stays off, because it ignores failed writes and panics on damage.
+// blobPolicy tells Pebble what the next flush or merge does with large values, and whether to shrink blob files.
 func (a *monitor) blobPolicy() pebble.ValueSeparationPolicy {
 	return pebble.ValueSeparationPolicy{
 		Enabled:               a.blobs.Load(),
 		MinimumSize:           LargeValueBytes,
 		MaxBlobReferenceDepth: max(int(a.nextDepth.Load()), minBlobDepth),
-		TargetGarbageRatio:    1,
+		TargetGarbageRatio:    a.shrinker.garbageRatio(),
+		RewriteMinimumAge:     math.MinInt64, // after the clock was set back, files have a negative age
 	}
 }
 
@@ -68,13 +68,14 @@ func (a *monitor) depthFor(merge pebble.CompactionInfo) int {
 	for _, level := range merge.Input {
 		tables += len(level.Tables)
 	}
+	values := min(a.blobBytes.Load(), uint64(tables)*a.disk.levelBytes) // about the most that the tables refer to
 	switch {
 	case a.rewriting.Load().endsWith(merge):
 		return minBlobDepth
 	case tables > wideTables:
 		return math.MaxInt32
-	case a.disk.wasScarce.Load():
-		return minBlobDepth // a blob file that few tables share can be freed with little free space
+	case values >= a.disk.aboveReserve(a.disk.lastFree.Load()):
+		return math.MaxInt32 // the old files stay while other tables refer to them, so the copy could raise the alarm
 	}
 	return min(blobDepth+int(a.blobBytes.Load()/bytesPerDepth), a.maxBlobDepth)
 }
@@ -109,6 +110,50 @@ func (db *DB) eachBlob(visit func(TableFile)) error {
 		visit(TableFile{number, db.monitor.disk.blobPath(number), f.Physical.Size})
 	}
 	return nil
+}
+
+// blobFile describes a current blob file. The sizes of values are those before compression.
+type blobFile struct {
+	number     uint64 // in its name; it differs from the id once the file has been shrunk
+	values     uint64
+	referenced uint64 // the part of values to which tables refer
+}
+
+// blobFiles returns the current blob files by the ids with which tables refer to them.
+func (db *DB) blobFiles() (map[uint64]blobFile, error) {
+	version, release, err := holdVersion(db, db.DebugCurrentVersion)
+	if err != nil {
+		return nil, err
+	}
+	defer release()
+	files := make(map[uint64]blobFile)
+	for f := range version.BlobFiles.All() {
+		files[uint64(f.FileID)] = blobFile{number: uint64(f.Physical.FileNum), values: f.Physical.ValueSize}
+	}
+	for _, level := range version.Levels {
+		for t := range level.All() {
+			for _, ref := range t.BlobReferences {
+				f := files[uint64(ref.FileID)]
+				f.referenced += ref.ValueSize
+				files[uint64(ref.FileID)] = f
+			}
+		}
+	}
+	return files, nil
+}
+
+// noteBlobNumbers records the numbers of the files that have been shrunk, by their ids. addBlobSizes cannot ask Pebble
+// for them, because it also runs in flushes while the store is being closed.
+func (db *DB) noteBlobNumbers() error {
+	files, err := db.blobFiles()
+	numbers := make(map[uint64]uint64)
+	for id, f := range files {
+		if f.number != id {
+			numbers[id] = f.number
+		}
+	}
+	db.monitor.disk.blobNumbers.Store(&numbers)
+	return err
 }
 
 func (r *diskSpace) blobPath(number uint64) string {
@@ -159,6 +204,10 @@ func (f checkedBlob) ReadAt(p []byte, offset int64) (int, error) {
 	if errors.Is(err, io.EOF) || err == nil && pebbleSum(p[:n-4]) != stored(p[n-4:]) && pebbleSum(p[4:]) != stored(p) {
 		err = f.monitor.damaged(f.name, offset, "checksum mismatch")
 	}
+	// The rewriter survives only a failed read of the footer, for which other readers of the file wait.
+	if err != nil && len(p) != blobFooterBytes && calledByRewriter() {
+		f.monitor.haltShrinking(fmt.Errorf("read the blob file %s: %w", f.name, err))
+	}
 	return n, err
 }
 
@@ -196,7 +245,11 @@ func (r *diskSpace) addBlobSizes(tables []pebble.SSTableInfo) {
 			users[uint64(id)] = append(users[uint64(id)], i)
 		}
 	}
-	for number, some := range users {
+	for id, some := range users {
+		number := id
+		if shrunk := r.blobNumbers.Load(); shrunk != nil {
+			number = cmp.Or((*shrunk)[id], id)
+		}
 		if info, err := r.fs.Stat(r.blobPath(number)); err == nil {
 			for _, i := range some {
 				tables[i].Size += uint64(info.Size()) / uint64(len(some))

@@ -3,6 +3,7 @@ package store
 import (
 	"bytes"
 	"errors"
+	"math"
 	"math/rand/v2"
 	"slices"
 	"sync/atomic"
@@ -36,6 +37,8 @@ func TestBlobs(t *testing.T) {
 	t.Run("failed writes", TestFailedWrites)
 	t.Run("torn files", TestTornFiles)
 	t.Run("damaged headers", damagedHeaders)
+	t.Run("shrunk files", TestShrunkFiles)
+	t.Run("power cuts while shrinking", TestPowerCutsWhileShrinking)
 }
 
 // Deletions of large values are merged although the disk has no room for a second copy (store.S6).
@@ -148,6 +151,7 @@ func TestUnfinishedBlobIsRemoved(t *testing.T) {
 	disk.size.Store(disk.used() + 256*LargeValueBytes) // less than a copy of the values
 	mustAll(t, db.Set(filledKey(0), largeValue(0), pebble.NoSync), db.deleteRangeKeys(allKeys), db.Flush())
 	before := blobNames(db)
+	db.monitor.rewriting.Store(&rewriting{KeyRange: allKeys}) // other merges would not try to copy
 	if err := db.Compact(t.Context(), firstKey, lastKey, false); !errors.Is(err, ErrNoRoom) {
 		t.Fatalf("the merge says %v", err)
 	}
@@ -272,7 +276,7 @@ func TestDepthLimits(t *testing.T) {
 		{files: 1000, want: 500},
 		{files: 32, want: 16},
 		{files: 1, want: 1},
-		{files: 1000, scarce: true, want: 1},
+		{files: 1000, scarce: true, want: math.MaxInt32},
 		{files: 1000, rewriting: true, want: 1},
 	} {
 		a := newMonitor(nil)
@@ -281,7 +285,9 @@ func TestDepthLimits(t *testing.T) {
 		a.blobs.Store(true)
 		mustAll(t, p.Validate())
 		a.blobBytes.Store(1 << 40)
-		a.disk.wasScarce.Store(c.scarce)
+		if !c.scarce {
+			a.disk.lastFree.Store(1 << 40)
+		}
 		if c.rewriting {
 			a.rewriting.Store(&rewriting{KeyRange: allKeys})
 		}

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"syscall"
 
+	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"holdfast/internal/lib/directory"
@@ -16,45 +17,64 @@ import (
 // flushes and the log need. The store is unchanged and usable.
 var ErrNoRoom = errors.New("there is too little free disk space")
 
-// diskSpace keeps merges (Pebble's compactions) and Removals from filling the disk (S6).
+// reserveLevels is the least Options.ReserveBytes, in units of Options.LevelBytes.
+const reserveLevels = 4
+
+// diskSpace keeps merges (Pebble's compactions), Removals and copies of blob files from filling the disk (S6).
 type diskSpace struct {
-	fs         vfs.FS
-	dir        string
-	levelBytes uint64 // Options.LevelBytes
-	postpone   func(closing <-chan struct{})
+	fs           vfs.FS
+	dir          string
+	levelBytes   uint64 // Options.LevelBytes
+	reserveBytes uint64 // Options.ReserveBytes
+	postpone     func(closing <-chan struct{})
 
 	merges  atomic.Int32  // number of merges that are running
 	floor   atomic.Uint64 // free bytes that these merges must leave; 0 until one of them writes
 	refused atomic.Bool   // a merge was given up, and none has waited since
 
-	wroteBlobs atomic.Bool // a blob file was created since the store was opened
-	wasScarce  atomic.Bool // the last result of scarce, for callers that must not ask the file system
+	lastFree atomic.Uint64 // the last result of free, for callers that must not ask the file system
+	replaced atomic.Uint64 // bytes of replaced files that were still on disk at the last call of DB.Garbage
+	wanted   atomic.Uint64 // the greatest size of the output of the last work that did not fit
+
+	blobNumbers atomic.Pointer[map[uint64]uint64] // see DB.noteBlobNumbers
 }
 
 // free returns the free bytes of the disk. If the file system cannot tell, the result is very large.
 func (r *diskSpace) free() uint64 {
-	usage, err := directory.Usage(r.fs, r.dir)
-	if err != nil {
-		return math.MaxInt64
+	free := uint64(math.MaxInt64)
+	if usage, err := directory.Usage(r.fs, r.dir); err == nil {
+		free = usage.AvailBytes
 	}
-	return usage.AvailBytes
+	r.lastFree.Store(free)
+	return free
 }
 
-// reserve returns how many bytes work that begins now must leave free. On a nearly full disk that is
-// half of what is free, so that small merges can still free space.
-func (r *diskSpace) reserve() uint64 { return min(r.levelBytes, r.free()/2) }
+// aboveReserve returns the part of these free bytes that the store can take without making its owner refuse writes.
+func (r *diskSpace) aboveReserve(free uint64) uint64 { return free - min(free, r.reserveBytes) }
+
+// spare returns the free bytes above the reserve.
+func (r *diskSpace) spare() uint64 { return r.aboveReserve(r.free()) }
+
+// leaveFree returns how many bytes work that begins now must leave free. On a nearly full disk that is half of what is
+// free, so that small steps can still free space. Replaced files count as free here. Otherwise each step would take
+// half of the rest while a reader keeps those files.
+func (r *diskSpace) leaveFree() uint64 {
+	half := (r.free() + r.replaced.Load()) / 2
+	return min(max(half, r.levelBytes/8), r.levelBytes)
+}
+
+// roomFor returns ErrNoRoom unless work may write this many bytes.
+func (r *diskSpace) roomFor(bytes uint64) error {
+	if free, need := r.free(), bytes+r.leaveFree(); free < need {
+		r.wanted.Store(bytes)
+		return fmt.Errorf("%w: %d bytes are needed, and %d are free", ErrNoRoom, need, free)
+	}
+	return nil
+}
 
 // scarce reports whether the largest merge that Pebble chooses might not fit. That merge has one
-// table and the ten times as many bytes below it. Overlapping blob files need about as much again, because each stays
-// until all its values have been copied.
-func (r *diskSpace) scarce() bool {
-	need := 12 * r.levelBytes
-	if r.wroteBlobs.Load() {
-		need *= 2
-	}
-	r.wasScarce.Store(r.free() < need)
-	return r.wasScarce.Load()
-}
+// table and the ten times as many bytes below it.
+func (r *diskSpace) scarce() bool { return r.free() < 12*r.levelBytes }
 
 // mergeBegins counts a merge; the first one resets floor. It runs under Pebble's lock and must not ask the file system.
 func (r *diskSpace) mergeBegins() {
@@ -66,17 +86,44 @@ func (r *diskSpace) mergeBegins() {
 // mergeFloor returns how many bytes the running merges must leave free. Their first table decides it.
 func (r *diskSpace) mergeFloor() uint64 {
 	if r.floor.Load() == 0 {
-		r.floor.CompareAndSwap(0, max(r.reserve(), 1))
+		r.floor.CompareAndSwap(0, max(r.leaveFree(), 1))
 	}
 	return r.floor.Load()
 }
 
 // mergeEnds notes whether the merge was given up for lack of space, so that the next one waits before it writes.
-func (r *diskSpace) mergeEnds(err error) {
+func (r *diskSpace) mergeEnds(merge pebble.CompactionInfo) {
 	r.merges.Add(-1)
-	if errors.Is(err, ErrNoRoom) {
-		r.refused.Store(true)
+	if !errors.Is(merge.Err, ErrNoRoom) {
+		return
 	}
+	r.refused.Store(true)
+	input := uint64(0)
+	for _, level := range merge.Input {
+		for _, t := range level.Tables {
+			input += t.Size
+		}
+	}
+	r.wanted.Store(input)
+}
+
+// measureRoom precedes each step that frees space. On a scarce disk it waits until Pebble has removed the files that
+// the last step has replaced, and measures those that readers keep.
+func (db *DB) measureRoom() error {
+	if !db.monitor.disk.scarce() {
+		return nil
+	}
+	db.TestOnlyWaitForCleaning() // despite its name, it only waits for the removals that are queued
+	_, err := db.Garbage()
+	return err
+}
+
+// RoomToReclaim returns how much free disk space is enough for the work that has returned ErrNoRoom, and for the usual
+// steps that follow it.
+func (db *DB) RoomToReclaim() uint64 {
+	r, m := &db.monitor.disk, db.Metrics()
+	output := max(r.wanted.Load(), min(db.usage(m), r.levelBytes), m.MemTable.Size)
+	return output + r.levelBytes
 }
 
 // Free returns the free bytes of the store's disk. If the file system cannot tell, the result is very large.

@@ -127,7 +127,7 @@ func TestAbandonedStoreRests(t *testing.T) {
 		t.Fatal(err)
 	}
 	broken.Store(true)
-	if err := db.Close(true); !errors.Is(err, syscall.EIO) || !db.monitor.goroutineEnded.Load() {
+	if err := db.Close(true); !errors.Is(err, syscall.EIO) || !db.monitor.cannotClose.Load() {
 		t.Fatalf("closing says %v", err)
 	}
 	select {

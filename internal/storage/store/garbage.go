@@ -16,9 +16,11 @@ import (
 const (
 	// MinGarbageBytes is the least garbage that is worth any work.
 	MinGarbageBytes = 256 << 10
-	// Files are rewritten if one part in wasteShare of them is waste, or one in scarceWasteShare on a scarce disk.
-	wasteShare       = 5
-	scarceWasteShare = 16
+	// Files are rewritten if one part in wasteShare of them is waste.
+	wasteShare = 5
+	// Near the reserve less is tolerated; see ToleratedGarbage.
+	spareShare = 4
+	leastShare = 32
 )
 
 // Garbage is the disk space that a store takes and does not need, in bytes.
@@ -50,41 +52,68 @@ func (db *DB) Garbage() (Garbage, error) {
 		return Garbage{}, err
 	}
 	db.garbage.heldBlobs.Store(held)
-	blobs := m.BlobFiles
 	g := Garbage{
 		Files:    db.usage(m),
-		Waste:    blobs.LiveSize - part(blobs.LiveSize, blobs.ReferencedValueSize, blobs.ValueSize),
+		Waste:    blobWaste(m),
 		Pinned:   m.Table.ZombieSize + held,
-		Obsolete: m.Table.ObsoleteSize + blobs.ObsoleteSize,
+		Obsolete: m.Table.ObsoleteSize + m.BlobFiles.ObsoleteSize,
 	}
+	db.monitor.disk.replaced.Store(g.Pinned + g.Obsolete)
 	tables := db.garbage.tables.Load()
 	if tables == nil {
 		g.Wasteful = true // only FreeWaste can tell what the snapshots of an earlier process have left
 		return g, nil
 	}
-	g.Waste += tables.released
+	released := tables.released
 	if oldestSnapshot(m) == tables.oldest {
 		g.Pinned += tables.pinned
 	} else {
-		g.Waste += tables.pinned // if a later snapshot keeps it too, FreeWaste finds that out and rewrites nothing
+		released += tables.pinned // if a later snapshot keeps it too, FreeWaste finds that out and rewrites nothing
 	}
-	g.Wasteful = g.Waste >= MinGarbageBytes && db.worthRewriting(g.Waste, m.Table.Local.LiveSize+blobs.LiveSize)
+	g.Waste += released
+	tolerated := db.ToleratedGarbage(currentBytes(m))
+	g.Wasteful = g.Waste > usualWaste(m) || unreferencedBytes(m)+released > tolerated
 	return g, nil
 }
 
-// worthRewriting reports whether files of this size should be rewritten to free the waste in them.
-func (db *DB) worthRewriting(waste, size uint64) bool {
-	if db.monitor.disk.scarce() {
-		return waste*scarceWasteShare > size
-	}
-	return waste*wasteShare > size
+// ToleratedGarbage returns how much garbage a store of this size may keep, whatever it costs to free. That is a quarter
+// of the free space above the reserve, and at least a 32nd of the store. So a store that begins at the reserve
+// frees four fifths of its garbage, however often it is interrupted.
+//
+// Callers compare it with sizes before compression, because the garbage may be the only data that does not compress.
+func (db *DB) ToleratedGarbage(size uint64) uint64 {
+	return max(db.monitor.disk.spare()/spareShare, size/leastShare, MinGarbageBytes)
 }
 
-// heldBlobBytes returns the size of the blob files that merges have replaced and iterators still keep. Pebble counts
-// only the tables that are kept in this way.
+// currentBytes returns the size of the current tables and blob files.
+func currentBytes(m *pebble.Metrics) uint64 { return m.Table.Local.LiveSize + m.BlobFiles.LiveSize }
+
+// usualWaste returns how much waste is not worth its cost on a disk with room.
+func usualWaste(m *pebble.Metrics) uint64 { return max(currentBytes(m)/wasteShare, MinGarbageBytes) }
+
+// usedBlobBytes estimates the part of the blob files to which tables refer.
+func usedBlobBytes(m *pebble.Metrics) uint64 {
+	return part(m.BlobFiles.LiveSize, m.BlobFiles.ReferencedValueSize, m.BlobFiles.ValueSize)
+}
+
+// blobWaste estimates the rest of the blob files.
+func blobWaste(m *pebble.Metrics) uint64 { return m.BlobFiles.LiveSize - usedBlobBytes(m) }
+
+// unreferencedBytes returns the exact size of the values in that rest, before compression.
+func unreferencedBytes(m *pebble.Metrics) uint64 {
+	return m.BlobFiles.ValueSize - min(m.BlobFiles.ReferencedValueSize, m.BlobFiles.ValueSize)
+}
+
+// mayHoldBlobs reports whether iterators may keep replaced blob files. A merge replaces them together with tables.
+func (db *DB) mayHoldBlobs(m *pebble.Metrics) bool {
+	return m.Table.ZombieCount > 0 || db.monitor.shrinker.used.Load()
+}
+
+// heldBlobBytes returns the size of the replaced blob files that iterators still keep. Pebble counts only the tables
+// that are kept in this way.
 func (db *DB) heldBlobBytes(m *pebble.Metrics) (uint64, error) {
-	if m.Table.ZombieCount == 0 {
-		return 0, nil // only a table can keep a blob file
+	if !db.mayHoldBlobs(m) {
+		return 0, nil
 	}
 	names, err := db.fs.List(db.dir)
 	if err != nil {

@@ -9,6 +9,8 @@ import (
 	"syscall"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"holdfast/internal/lib/wakeup"
 )
 
 // guardedFS is the file system that Pebble uses. It works around three properties of Pebble.
@@ -72,6 +74,9 @@ const MergeCategory = "pebble-compaction"
 // table blocks until Close. With Options.Postpone, the output of a compaction fails with ErrNoRoom before it fills the
 // disk, and the next one waits first. A manifest refuses writes after its first error.
 func (g *guardedFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
+	if category == shrinkCategory {
+		return g.createShrinkOutput(name)
+	}
 	if err := g.monitor.err(); err != nil && IsDataFile(name) {
 		<-g.monitor.closing
 		return nil, err
@@ -160,8 +165,9 @@ func (d guardedDir) Sync() error {
 // goroutine it panics with a Failure, which the machine and Open recover.
 func (a *monitor) fatal(err error) {
 	if onPebbleGoroutine() {
-		a.goroutineEnded.Store(true)
+		a.cannotClose.Store(true)
 		a.fail(err)
+		wakeup.Signal(a.shrinker.progress) // a copy may have ended with this goroutine
 		runtime.Goexit()
 	}
 	a.fail(err)

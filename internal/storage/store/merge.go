@@ -50,7 +50,7 @@ func (db *DB) eachSpan(ctx context.Context, keys pebble.KeyRange, do func(span p
 		var refused []pebble.KeyRange
 		var refusal error
 		for _, span := range left {
-			if err := errors.Join(ctx.Err(), db.monitor.err()); err != nil {
+			if err := errors.Join(ctx.Err(), db.monitor.err(), db.measureRoom()); err != nil {
 				return err
 			}
 			if err := do(span); errors.Is(err, ErrNoRoom) {

@@ -29,6 +29,7 @@ type monitor struct {
 	stallWrites atomic.Uint64 // writes to tables while stalled was set
 	disk        diskSpace
 	spans       spans
+	shrinker    shrinker
 	rewriting   atomic.Pointer[rewriting] // nil unless a rewrite is under way
 
 	blobs        atomic.Bool   // large values go into blob files
@@ -38,9 +39,9 @@ type monitor struct {
 
 	flushBlobErr, mergeBlobErr atomic.Pointer[error] // see output
 
-	// goroutineEnded means that one of Pebble's goroutines was ended. Pebble's own Close would wait for it forever.
-	goroutineEnded atomic.Bool
-	first          atomic.Pointer[error] // the first failure
+	// cannotClose means that a failure has left work of Pebble unfinished. Its Close would wait for ever, or panic.
+	cannotClose atomic.Bool
+	first       atomic.Pointer[error] // the first failure
 }
 
 func newMonitor(onFailure func(error)) *monitor {
@@ -50,6 +51,7 @@ func newMonitor(onFailure func(error)) *monitor {
 		closing:   make(chan struct{}),
 		changed:   make(chan struct{}, 1),
 		spans:     spans{turn: make(chan struct{}, 1)},
+		shrinker:  shrinker{progress: make(chan struct{}, 1)},
 	}
 }
 
@@ -78,7 +80,7 @@ func (a *monitor) signalClosing() { a.closeOnce.Do(func() { close(a.closing) }) 
 
 // close closes db, unless that would never return, and returns the first failure of the store.
 func (a *monitor) close(db *pebble.DB) error {
-	if a.goroutineEnded.Load() {
+	if a.cannotClose.Load() {
 		return a.err()
 	}
 	a.signalClosing()
@@ -93,9 +95,12 @@ func (a *monitor) listener() *pebble.EventListener {
 			a.disk.mergeBegins()
 		},
 		CompactionEnd: func(info pebble.CompactionInfo) {
-			a.disk.mergeEnds(info.Err)
+			a.disk.mergeEnds(info)
+			wakeup.Signal(a.shrinker.progress)
 			wakeup.Signal(a.changed)
 		},
+		BlobFileRewriteBegin: a.shrinker.begin,
+		BlobFileRewriteEnd:   a.shrinkEnds,
 		BackgroundError: func(err error) {
 			if errors.Is(err, ErrNoRoom) {
 				return // Pebble has discarded the merge, and tries again
@@ -183,6 +188,7 @@ func openPebble(dir string, p *pebble.Options, a *monitor) (*pebble.DB, error) {
 		err error
 	}
 	a.disk.dir = dir
+	a.disk.free() // sets lastFree for the merges that begin while Pebble opens
 	done := make(chan opened, 1)
 	go func() {
 		db, err := openRecovering(dir, p)
@@ -193,7 +199,7 @@ func openPebble(dir string, p *pebble.Options, a *monitor) (*pebble.DB, error) {
 		return o.db, o.err
 	case <-a.failedCh:
 	}
-	if a.goroutineEnded.Load() {
+	if a.cannotClose.Load() {
 		return nil, a.err()
 	}
 	a.signalClosing()

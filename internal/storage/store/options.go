@@ -33,6 +33,10 @@ type Options struct {
 	// A compaction needs a few times as much free space.
 	LevelBytes int64
 
+	// ReserveBytes is the free disk space below which the owner refuses writes. The nearer the disk is to it, the less
+	// garbage the store keeps. It counts as at least four times LevelBytes.
+	ReserveBytes uint64
+
 	// InlineVersions keeps the old versions of a key in the blocks of the keys, which makes lists
 	// slower. Otherwise they get value blocks, and a merge holds those of a whole table in memory, in
 	// buffers of their size before compression. That can be hundreds of megabytes.
@@ -79,6 +83,7 @@ func pebbleOptions(fs vfs.FS, o Options, a *monitor) *pebble.Options {
 	o.LevelBytes = cmp.Or(o.LevelBytes, DefaultLevelBytes)
 	o.MaxOpenFiles = cmp.Or(o.MaxOpenFiles, DefaultMaxOpenFiles)
 	a.disk.fs, a.disk.levelBytes, a.disk.postpone = fs, uint64(o.LevelBytes), o.Postpone
+	a.disk.reserveBytes = max(o.ReserveBytes, reserveLevels*a.disk.levelBytes)
 	a.spans.disk, a.spans.bytes = &a.disk, uint64(o.LevelBytes)/2
 	a.maxBlobDepth = max(o.MaxOpenFiles/2, minBlobDepth)
 	p := &pebble.Options{

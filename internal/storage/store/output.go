@@ -26,7 +26,6 @@ func (a *monitor) newOutput(f vfs.File, name string, category vfs.DiskWriteCateg
 		o.blobErr = &a.mergeBlobErr
 	}
 	if o.earlier = o.blobErr.Load(); isBlob(name) {
-		a.disk.wroteBlobs.Store(true)
 		return blobOutput{o}
 	}
 	return o

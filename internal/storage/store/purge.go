@@ -67,9 +67,29 @@ func (db *DB) purgeTables(ctx context.Context) error {
 	}
 }
 
-// purgeBlobs replaces all blob files. It follows purgeTables, so later merges cannot copy a deleted value: only the
-// files that exist now may have one.
+// purgeBlobs replaces the blob files that may have a deleted value. It follows purgeTables, so no table refers to such
+// a value, and later merges cannot copy it: only the files that exist now may have one.
 func (db *DB) purgeBlobs(ctx context.Context) error {
+	if db.manual || db.roomToCopyValues() { // Pebble shrinks no file with Options.ManualCompactions
+		return db.rewriteAllBlobs(ctx)
+	}
+	old, err := db.blobFiles()
+	if err != nil {
+		return err
+	}
+	return db.shrinkBlobs(ctx, func() (bool, error) {
+		current, err := db.blobFiles()
+		for id, f := range old {
+			if f.referenced < f.values && current[id].number == f.number {
+				return false, err
+			}
+		}
+		return true, err
+	})
+}
+
+// rewriteAllBlobs rewrites spans until none of the present blob files is left.
+func (db *DB) rewriteAllBlobs(ctx context.Context) error {
 	all, err := db.survey(allKeys)
 	old := make(map[uint64]bool)
 	for _, id := range all.blobs {

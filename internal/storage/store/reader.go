@@ -47,7 +47,7 @@ func (db *DB) RejectReaders() bool {
 // AwaitReaders waits until there is no reader, and makes later calls of Enter fail. It does not wait after a failure
 // has ended one of Pebble's goroutines: a reader may then wait forever, and Close leaves the files open.
 func (db *DB) AwaitReaders() {
-	for !db.RejectReaders() && !db.monitor.goroutineEnded.Load() {
+	for !db.RejectReaders() && !db.monitor.cannotClose.Load() {
 		<-db.readers.none
 	}
 }

@@ -43,7 +43,7 @@ var removalMark = LocalKey("removal")
 // NewRemoval starts a Removal.
 func (db *DB) NewRemoval() *Removal {
 	r := &db.monitor.disk
-	return &Removal{db: db, fs: optionalFS{db.fs, r, r.reserve()}, ends: db.monitor.spans.ends(db.Flushes())}
+	return &Removal{db: db, fs: optionalFS{db.fs, r, r.leaveFree()}, ends: db.monitor.spans.ends(db.Flushes())}
 }
 
 // Delete deletes the record with this key. Within a family, keys must ascend from call to call.

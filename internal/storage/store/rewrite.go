@@ -15,27 +15,6 @@ type rewriting struct {
 	inline bool // the new tables hold their large values themselves
 }
 
-// FreeWaste rewrites the spans in which Garbage.Waste is worth it. The errors are those of Merge.
-func (db *DB) FreeWaste(ctx context.Context) error {
-	if db.manual {
-		return nil
-	}
-	err := db.eachSpan(ctx, allKeys, func(span pebble.KeyRange) error {
-		// Each span is surveyed only now, because the values that earlier spans have copied are waste in the blob files
-		// that they share with it.
-		s, err := db.survey(span)
-		waste := s.blobWaste + s.released
-		if err != nil || waste < blockBytes || !db.worthRewriting(waste, s.size) {
-			return err
-		}
-		return db.rewrite(ctx, span, s.depth)
-	})
-	if err != nil {
-		return err
-	}
-	return db.surveyTables()
-}
-
 // rewrite rewrites a span of eachSpan, whose tables have this blob reference depth. Other writes may change the depth,
 // and Pebble may divide the work differently, so some values may not be copied. Callers measure the result.
 func (db *DB) rewrite(ctx context.Context, span pebble.KeyRange, depth int) error {
@@ -50,20 +29,25 @@ func (db *DB) rewrite(ctx context.Context, span pebble.KeyRange, depth int) erro
 	return db.rewriteTables(ctx, rewriting{span, false})
 }
 
-// rewriteTables has Pebble write all tables of a span again.
+// rewriteTables has Pebble write all tables of a span again, with their large values.
 func (db *DB) rewriteTables(ctx context.Context, r rewriting) error {
+	db.monitor.rewriting.Store(&r)
+	defer db.monitor.rewriting.Store(nil)
+	return db.mergeAllTables(ctx, r.KeyRange)
+}
+
+// mergeAllTables has Pebble write all tables of a span again, also those without deletions.
+func (db *DB) mergeAllTables(ctx context.Context, span pebble.KeyRange) error {
 	if err := db.SpaceToFlush(); err != nil {
 		return err
 	}
-	db.monitor.rewriting.Store(&r)
-	defer db.monitor.rewriting.Store(nil)
-	if err := db.deleteRangeKeys(r.KeyRange); err != nil {
+	if err := db.deleteRangeKeys(span); err != nil {
 		return err
 	}
 	if err := db.Flush(); err != nil {
 		return err
 	}
-	return db.mergeSpan(ctx, r.KeyRange)
+	return db.mergeSpan(ctx, span)
 }
 
 // deleteRangeKeys deletes nothing, because the store has no range keys. But the deletion overlaps the tables of the key

@@ -26,9 +26,13 @@ type separation struct {
 	next []byte // the key at which the next step begins; nil before the first
 }
 
-// NeedsSeparating reports whether the owner should call SeparateStep.
+// NeedsSeparating reports whether the owner should call SeparateStep. That frees nothing, so it waits while it would
+// use the reserve.
 func (db *DB) NeedsSeparating() bool {
-	return !db.manual && db.monitor.blobs.Load() && !db.separation.done.Load()
+	if db.manual || !db.monitor.blobs.Load() || db.separation.done.Load() {
+		return false
+	}
+	return db.monitor.disk.spare() >= db.MergeSpace()
 }
 
 // SeparateStep moves the large values of the next span into blob files. rest is called between reads, and may block.

@@ -30,8 +30,8 @@ type spans struct {
 	db      atomic.Pointer[pebble.DB] // nil while the store is being opened
 	disk    *diskSpace
 	bytes   uint64                   // of one span, at least
-	turn    chan struct{}            // holds a token while DB.eachSpan runs
-	working atomic.Pointer[[][]byte] // the bounds of its spans
+	turn    chan struct{}            // see takeTurn
+	working atomic.Pointer[[][]byte] // the bounds of the spans of DB.eachSpan, while it runs
 	last    atomic.Pointer[spanEnds]
 }
 
@@ -96,12 +96,21 @@ func (s *spans) divide(keys pebble.KeyRange) (all []pebble.KeyRange) {
 	return all
 }
 
-// begin waits for its turn and returns the spans of a key range. New tables end at their bounds until finish is called.
-func (s *spans) begin(ctx context.Context, keys pebble.KeyRange) (all []pebble.KeyRange, finish func(), err error) {
+// takeTurn waits until no other caller merges spans or shrinks blob files.
+func (s *spans) takeTurn(ctx context.Context) (release func(), err error) {
 	select {
 	case s.turn <- struct{}{}:
+		return func() { <-s.turn }, nil
 	case <-ctx.Done():
-		return nil, nil, ctx.Err()
+		return nil, ctx.Err()
+	}
+}
+
+// begin waits for its turn and returns the spans of a key range. New tables end at their bounds until finish is called.
+func (s *spans) begin(ctx context.Context, keys pebble.KeyRange) (all []pebble.KeyRange, finish func(), err error) {
+	release, err := s.takeTurn(ctx)
+	if err != nil {
+		return nil, nil, err
 	}
 	all = s.divide(keys)
 	bounds := [][]byte{keys.Start}
@@ -111,7 +120,7 @@ func (s *spans) begin(ctx context.Context, keys pebble.KeyRange) (all []pebble.K
 	s.working.Store(&bounds)
 	return all, func() {
 		s.working.Store(nil)
-		<-s.turn
+		release()
 	}, nil
 }
 

@@ -15,6 +15,7 @@
 //	    disk that an older build or the right owner would need.
 //	S6  With Options.Postpone, merges and removals leave disk space for flushes and the log. One
 //	    that does not fit is given up with ErrNoRoom, which is no failure.
+//	S7  A blob file is replaced only by a complete and durable copy.
 //
 // The last byte n of each key is the length of its suffix, including that byte:
 //
@@ -219,7 +220,7 @@ func (db *DB) verify() error {
 	if v := db.FormatMajorVersion(); v != FormatMajorVersion {
 		return fmt.Errorf("%w: its table format is %d, this build writes %d", ErrNewer, v, FormatMajorVersion)
 	}
-	return db.verifyBlobs()
+	return errors.Join(db.verifyBlobs(), db.noteBlobNumbers())
 }
 
 // Flush writes everything committed so far into tables and returns when they are durable.
@@ -286,7 +287,7 @@ func (db *DB) Usage() uint64 { return db.usage(db.Metrics()) }
 // Measure is Usage for the owner, who should call it after flushes. It also adapts merges to the size of the blob files.
 func (db *DB) Measure() uint64 {
 	m := db.Metrics()
-	db.monitor.blobBytes.Store(part(m.BlobFiles.LiveSize, m.BlobFiles.ReferencedValueSize, m.BlobFiles.ValueSize))
+	db.monitor.blobBytes.Store(usedBlobBytes(m))
 	return db.usage(m)
 }
 
@@ -294,7 +295,7 @@ func (db *DB) Measure() uint64 {
 // keep.
 func (db *DB) usage(m *pebble.Metrics) uint64 {
 	bytes := m.DiskSpaceUsage() - m.BlobFiles.Local.LiveSize + m.BlobFiles.LiveSize
-	if m.Table.ZombieCount > 0 {
+	if db.mayHoldBlobs(m) {
 		bytes += db.garbage.heldBlobs.Load()
 	}
 	return bytes

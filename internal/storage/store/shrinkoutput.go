@@ -1,0 +1,128 @@
+package store
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"runtime"
+	"strings"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"holdfast/internal/lib/platform"
+)
+
+// shrinkCategory is Pebble's write category for the copy that replaces a blob file; see shrink.go.
+const shrinkCategory = "pebble-blob-file-rewrite"
+
+var errShrinkForbidden = errors.New("no blob file is to be shrunk now")
+
+// shrinkOutput is such a copy. Pebble can be refused its creation. But it panics if the last write, the sync or the
+// closing fails, and it would replace a good file by a bad one if these errors were hidden. So the disk space is
+// reserved at the creation, and any later error is a failure of the store, after which Close does not return (S7).
+type shrinkOutput struct {
+	vfs.File
+	name string
+	fs   *guardedFS
+	err  error // the first one; Pebble calls the methods one at a time
+}
+
+// createShrinkOutput creates the copy of the current shrinking, or returns ErrNoRoom if it might not fit.
+func (g *guardedFS) createShrinkOutput(name string) (vfs.File, error) {
+	work := g.monitor.shrinker.current()
+	if work == nil {
+		return nil, errShrinkForbidden
+	}
+	if err := cmp.Or(g.monitor.err(), work.prepare()); err != nil {
+		return nil, err
+	}
+	if err := g.monitor.disk.roomFor(work.bytes); err != nil {
+		return nil, err
+	}
+	f, err := g.FS.Create(name, MergeCategory) // it pauses for writers as a merge does
+	if err != nil {
+		return nil, asNoSpace(err)
+	}
+	output := &shrinkOutput{File: f, name: name, fs: g}
+	// On a file system that cannot reserve space, the copy relies on the margin that roomFor has left.
+	if err := asNoSpace(f.Preallocate(0, int64(work.bytes))); errors.Is(err, ErrNoRoom) {
+		_ = f.Close() // it is empty
+		output.remove()
+		return nil, err
+	}
+	work.output.Store(output)
+	return output, nil
+}
+
+// remove removes the copy. If that fails, Pebble removes it at the next start, because the manifest does not list it.
+func (o *shrinkOutput) remove() { _ = o.fs.Remove(o.name) }
+
+// Write implements vfs.File. Like the syncs, it leaves its error to Close.
+func (o *shrinkOutput) Write(p []byte) (int, error) {
+	if o.err == nil {
+		_, o.err = o.File.Write(p)
+	}
+	return len(p), nil
+}
+
+// SyncTo implements vfs.File.
+func (o *shrinkOutput) SyncTo(length int64) (whole bool, _ error) {
+	if o.err == nil {
+		whole, o.err = o.File.SyncTo(length)
+	}
+	return whole, nil
+}
+
+// Sync implements vfs.File.
+func (o *shrinkOutput) Sync() error {
+	if o.err == nil {
+		o.err = o.File.Sync()
+	}
+	return nil
+}
+
+// SyncData implements vfs.File.
+func (o *shrinkOutput) SyncData() error { return o.Sync() }
+
+// Close implements vfs.File. Pebble calls it on the goroutine that would then put the copy into the manifest. After an
+// error that goroutine stops here, so the old file stays in use.
+func (o *shrinkOutput) Close() error {
+	if o.err == nil && o.Fd() != vfs.InvalidFd {
+		o.err = platform.ReleasePreallocated(o.Fd)
+	}
+	if err := errors.Join(o.err, o.File.Close()); err != nil {
+		o.fs.monitor.haltShrinking(fmt.Errorf("write the blob file %s: %w", o.name, err))
+	}
+	return nil
+}
+
+// abandonShrinking fails the store after an error in the middle of a copy. Pebble then keeps the old file open, so that
+// its Close would panic. It may still write a block to the copy, which is therefore removed but not closed.
+func (a *monitor) abandonShrinking(err error) {
+	a.shrinker.current().output.Load().remove()
+	a.cannotClose.Store(true)
+	a.fail(err)
+	a.shrinker.end(err)
+}
+
+// haltShrinking is abandonShrinking on the goroutine of Pebble's rewriter, and never returns. That goroutine cannot
+// even be ended: one of its deferred calls panics unless the copy was completed. It holds no lock while it copies, so
+// the member can report the failure and stop.
+func (a *monitor) haltShrinking(err error) {
+	a.abandonShrinking(err)
+	select {}
+}
+
+// calledByRewriter reports whether Pebble's blob file rewriter is among the callers. It reads through the same open
+// file as all other readers, so nothing else tells it from them.
+func calledByRewriter() bool {
+	pcs := make([]uintptr, 64)
+	frames := runtime.CallersFrames(pcs[:runtime.Callers(0, pcs)])
+	for more := true; more; {
+		var frame runtime.Frame
+		if frame, more = frames.Next(); strings.Contains(frame.Function, "blob.(*FileRewriter).") {
+			return true
+		}
+	}
+	return false
+}
