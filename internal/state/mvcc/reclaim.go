@@ -21,6 +21,9 @@ const (
 	keyCopies = 3
 	// Deletions are merged if the deleted versions are one part in garbageShare of all versions.
 	garbageShare = 8
+	// Deleted versions of unknown size count as one part in guessedShare of the store. That is enough for a merge only
+	// on a nearly full disk.
+	guessedShare = 16
 )
 
 // Sizes say how large a store is, in bytes. Disk is never below InUse, and InUse never below Live.
@@ -56,9 +59,7 @@ func (s *Store) Space() (Space, error) {
 	c := s.Counts()
 	deletable, _ := s.replaced.split(s.deletableRevision())
 	compacted, history := s.replaced.split(s.Compacted())
-	// With long keys most garbage lies outside the rows. Keys that compress well make this too high, so the caller also
-	// looks at Files.
-	overhead := max(versionOverhead, keyCopies*s.keyLength.published.Load())
+	overhead := s.deletedOverhead() // it may be too high, so the caller also looks at Files
 	return Space{
 		Files:    int64(g.Files),
 		Retained: c.LiveBytes + history + (c.Versions-s.unsweptVersions())*versionOverhead,
@@ -67,6 +68,12 @@ func (s *Store) Space() (Space, error) {
 		Due:      !s.db.Manual() && (g.Wasteful || s.needsMerge()),
 		Removing: g.Obsolete > 0,
 	}, err
+}
+
+// deletedOverhead is versionOverhead for a deleted version. With long keys most garbage lies outside the rows. Keys
+// that compress well make the result too high.
+func (s *Store) deletedOverhead() int64 {
+	return max(versionOverhead, keyCopies*s.keyLength.published.Load())
 }
 
 // meanLength is a moving average of about the last meanLengthSamples lengths. Only the applier changes it.
@@ -79,6 +86,9 @@ const meanLengthSamples = 1024
 
 func (m *meanLength) add(length int) { m.sum += int64(length) - m.sum/meanLengthSamples }
 func (m *meanLength) publish()       { m.published.Store(m.sum / meanLengthSamples) }
+
+// Swept reports whether all versions are deleted that may be deleted now.
+func (s *Store) Swept() bool { return max(s.DeletedRevision(), 0) >= s.deletableRevision() }
 
 // unsweptVersions estimates how many versions wait to be deleted, as if each revision had replaced equally many.
 func (s *Store) unsweptVersions() int64 {
@@ -105,14 +115,26 @@ func (s *Store) sweptBytes() int64 {
 func (s *Store) needsMerge() bool {
 	c, versions := s.Counts(), s.unmergedVersions()
 	garbage, history := s.replaced.split(s.sweptRevision())
-	if garbage += versions * versionOverhead; garbage < store.MinGarbageBytes {
-		return false
-	}
 	// While a sweep is in its first half, one merge at its end does the work of many.
 	if s.unsweptVersions() > versions {
 		return false
 	}
+	if s.garbagePresses(garbage + versions*s.deletedOverhead()) {
+		return true
+	}
+	if garbage += versions * versionOverhead; garbage < store.MinGarbageBytes {
+		return false
+	}
 	return versions > c.Versions || garbage*garbageShare >= garbage+history+c.LiveBytes+c.Versions*versionOverhead
+}
+
+// garbagePresses reports whether the free disk space is too small to keep this many bytes of deleted versions.
+func (s *Store) garbagePresses(garbage int64) bool {
+	size := s.db.Usage()
+	if s.replaced.guessed(s.sweptRevision()) {
+		garbage = max(garbage, int64(size/guessedShare))
+	}
+	return uint64(max(garbage, 0)) > s.db.ToleratedGarbage(size)
 }
 
 // Reclaim frees the garbage that is worth it. It never waits for readers: what they pin becomes garbage again when they

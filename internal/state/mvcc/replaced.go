@@ -15,6 +15,9 @@ type replacedBytes struct {
 	sums   []replacedSum // some earlier values of now, in ascending order
 	now    replacedSum
 	merged int64 // the part of the sum whose disk space was freed
+
+	mergedTo  ident.Revision // the revision of merged
+	guessedTo ident.Revision // the sums up to here are from estimateReplaced
 }
 
 // replacedSum is the size of all rows that were replaced up to a revision.
@@ -83,14 +86,22 @@ func (r *replacedBytes) split(deleted ident.Revision) (garbage, history int64) {
 func (r *replacedBytes) freed(deleted ident.Revision) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.merged = r.upTo(deleted)
+	r.merged, r.mergedTo = r.upTo(deleted), max(deleted, 0)
 	r.sums = slices.DeleteFunc(r.sums, func(s replacedSum) bool { return s.revision <= deleted })
+}
+
+// guessed reports whether rows that are deleted up to a revision may take disk space that the sums do not know.
+func (r *replacedBytes) guessed(deleted ident.Revision) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.mergedTo < min(deleted, r.guessedTo)
 }
 
 // estimateReplaced guesses, for a store that was just opened, how many bytes of old versions each revision has
 // replaced; that is not stored. What the tables hold beyond the live keys is spread evenly over the revisions not yet
 // deleted. If no old versions are left, it all counts as deleted already.
 func (s *Store) estimateReplaced() {
+	s.replaced.guessedTo = s.Revision()
 	c, from := s.Counts(), max(s.DeletedRevision(), 0)
 	bytes := max(0, int64(s.db.Bytes().Versions)-c.LiveBytes-c.LiveKeys*versionOverhead)
 	if c.Versions <= c.LiveKeys {
