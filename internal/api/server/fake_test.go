@@ -155,6 +155,8 @@ func (f *fakeNode) Members(ctx context.Context, linearizable bool) ([]member.Mem
 
 func (f *fakeNode) WaitCompacted(context.Context, ident.Revision) error { return nil }
 
+func (f *fakeNode) AwaitReclaimed(context.Context) error { return nil }
+
 func (f *fakeNode) Damaged() bool { return false }
 
 func (f *fakeNode) Corrupt() bool {

@@ -109,6 +109,8 @@ type Node interface {
 	TransferLeadership(ctx context.Context, to ident.MemberID) error
 	// WaitCompacted returns when this member has deleted the versions that the compaction at revision made obsolete.
 	WaitCompacted(ctx context.Context, revision ident.Revision) error
+	// AwaitReclaimed waits, on a full disk, until the space of those versions is free. It may return store.ErrNoRoom.
+	AwaitReclaimed(ctx context.Context) error
 	// Damaged reports whether the store is damaged, so that nothing may read it.
 	Damaged() bool
 	// CorruptNotify returns a channel that is closed while Corrupt.

@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"sync/atomic"
+	"time"
 
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/wakeup"
@@ -31,6 +32,10 @@ type Handle struct {
 	space      atomic.Pointer[spaceReading] // the space meter's last result
 	reclaiming atomic.Bool                  // the reclaimer is at work
 	budget     timeBudget                   // only the reclaimer uses it
+
+	// The free disk space for which the sweeper and the reclaimer wait, or 0; see noroom.go.
+	sweepNeeds, reclaimNeeds atomic.Uint64
+	noRoomPause              time.Duration // only the reclaimer uses it
 }
 
 // newHandle returns the handle of the store of m.

@@ -142,6 +142,7 @@ func (m maintenance) deleteVersions() error {
 		if err = m.KV.MakeRoom(m.ctx); err == nil {
 			done, err = m.KV.CompactStep(rest)
 		}
+		m.noteRoom(&m.sweepNeeds, err)
 		switch {
 		case errors.Is(err, store.ErrNoRoom):
 			err = Sleep(m.ctx, n.Clock, flushCheckInterval)

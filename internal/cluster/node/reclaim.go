@@ -12,12 +12,8 @@ import (
 // merges that Pebble would not run by itself. They are two goroutines, so that the urgency also rises during a long
 // merge.
 
-const (
-	// meterInterval is the least time between two measurements.
-	meterInterval = 250 * time.Millisecond
-	// noRoomPause is how long the reclaimer waits after a merge did not fit on the disk.
-	noRoomPause = 10 * time.Second
-)
+// meterInterval is the least time between two measurements.
+const meterInterval = 250 * time.Millisecond
 
 // watchSpace measures the store whenever it has changed, and wakes the reclaimer if it has work. An idle store costs
 // nothing. It returns when the store is closed or has failed.
@@ -72,11 +68,12 @@ func (m maintenance) reclaim() error {
 	if n.Damaged() {
 		return nil
 	}
-	started := n.now()
+	started, swept := n.now(), m.KV.DeletedRevision()
 	err := m.runMerges()
 	if errors.Is(err, store.ErrNoRoom) {
-		return Sleep(m.ctx, n.Clock, noRoomPause)
+		return m.awaitRoom(swept)
 	}
+	m.noRoomPause = 0
 	ended := n.now()
 	pause := m.budget.spend(started, ended)
 	// The urgency may rise during the pause.
@@ -96,6 +93,7 @@ func (m maintenance) runMerges() error {
 	if err == nil && space.Due {
 		err = m.KV.Reclaim(m.ctx)
 	}
+	m.noteRoom(&m.reclaimNeeds, err)
 	if err == nil {
 		err = m.DB.Tidy(m.ctx)
 	}

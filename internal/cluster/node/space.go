@@ -102,6 +102,7 @@ func (s *Space) check() {
 	s.keepCause()
 	if s.logged != short {
 		s.logged = short
+		wakeup.Signal(n.current.Load().wakeMeter) // the store now tolerates another amount of garbage
 		n.flusher.logSpaceChange(short, free, n.MinFreeBytes, cause)
 	}
 }

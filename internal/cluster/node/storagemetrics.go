@@ -18,6 +18,8 @@ func reportStorage(n *Node, r metric.Report) {
 		float64(space.freeable()))
 	r.Gauge("holdfast_pinned_bytes", "Bytes that backups, the archive or slow readers keep from being freed.",
 		float64(space.lastingPinned()))
+	r.Gauge("holdfast_reclaim_missing_bytes", "Free disk space that the member lacks to free its garbage; usually 0.",
+		float64(n.current.Load().missingRoom()))
 	for limit, f := range map[string]*spaceForecast{"disk": &n.Space.diskForecast, "quota": &n.Space.quotaForecast} {
 		r.Gauge("holdfast_space_left_seconds", "Time until the disk or the quota is full; at most a day.",
 			f.timeLeft().Seconds(), "limit", limit)

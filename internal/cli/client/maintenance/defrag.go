@@ -22,7 +22,8 @@ func DefragCommand(f *connect.Program) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "defrag",
 		Short: "With --purge, erase compacted values from disk; otherwise only etcd members need it",
-		Long: "Defragment etcd members. Holdfast members free space automatically, and answer at once.\n\n" +
+		Long: "Defragment etcd members. Holdfast members free space automatically, and answer at once.\n" +
+			"One whose disk is full answers when it has freed the compacted data, or says how much room it lacks.\n\n" +
 			"With --purge, a Holdfast member rewrites its store and its log, so that no file keeps a value that was deleted or replaced and\n" +
 			"then compacted. Later backups and snapshots do not have it either. The member serves meanwhile. The command checks the disk space\n" +
 			"first, lists what may still hold deleted values, and may be stopped and run again at any moment. Use it with --cluster.",

@@ -173,6 +173,7 @@ func (f *facts) checkMember(r *findingList, m *endpointState) {
 	if len(m.unready) > 0 && !explained && (m.fault() == health.None || m.fault().OfLinks()) { // the others are reported
 		r.add("not-ready", "endpoint", m.endpoint, "checks", strings.Join(m.unready, "; "))
 	}
+	f.checkReclaiming(r, m)
 	f.checkForecast(r, m)
 	f.checkGrowth(r)
 	used := m.liveBytes()

@@ -22,6 +22,26 @@ func (m *endpointState) hasNoSpaceAlarm() bool {
 	return slices.ContainsFunc(m.alarms, func(a *pb.AlarmMember) bool { return a.Alarm == pb.AlarmType_NOSPACE })
 }
 
+const adviceRoomToReclaim = "Free {room} on the member's disk, or enlarge it. " +
+	"The member needs that room to remove compacted data, and then does so by itself."
+
+// missingRoom returns how much disk space the member lacks to free its garbage, rounded up. It is empty if none.
+func (m *endpointState) missingRoom() string {
+	missing := int64(m.metrics.value("holdfast_reclaim_missing_bytes"))
+	if missing <= 0 {
+		return ""
+	}
+	_, enough := roundFigures(missing)
+	return shell.Size(enough)
+}
+
+// checkReclaiming reports a member that cannot free its garbage.
+func (f *facts) checkReclaiming(r *findingList, m *endpointState) {
+	if room := m.missingRoom(); room != "" {
+		r.add("reclaim-blocked", "endpoint", m.endpoint, "room", room)
+	}
+}
+
 // checkForecast reports space that will run out. Once it has, other findings say so.
 func (f *facts) checkForecast(r *findingList, m *endpointState) {
 	for _, limit := range []string{"disk", "quota"} {

@@ -30,6 +30,8 @@ var clusterConditions = []Condition{
 	{"link-cut", Error, "The link between {name} and {others} does not work.",
 		"Check the network and the firewalls between the machines, in both directions, at the ports of their peer URLs. If small packets pass, check the MTU. Then check again: \"holdfast status\"."},
 	// "status" shows only the first few warnings. These come first, because they announce an outage.
+	{"reclaim-blocked", Warning, "The member at {endpoint} needs {room} more disk space to remove compacted data.",
+		adviceRoomToReclaim},
 	{"disk-filling", Warning, "At its current rate, the disk of {endpoint} is full in about {time}.",
 		"Stop the application or the other program that fills it, compact the history, or enlarge the disk."},
 	{"quota-filling", Warning, "At its current rate, the member at {endpoint} reaches its quota in about {time}.",

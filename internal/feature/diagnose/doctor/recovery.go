@@ -262,6 +262,8 @@ func (f *facts) addNoSpace(r *findingList, id uint64) {
 			pairs = append(pairs, "target", shell.Size(below), "needed", shell.Size(above))
 		} else if why := fmt.Sprint(m.status.Errors); strings.Contains(why, "inodes") || strings.Contains(why, "--wal-dir") { // see node.NoSpaceReason
 			advice = adviceNoFiles
+		} else if room := m.missingRoom(); room != "" {
+			advice, pairs = adviceRoomToReclaim, append(pairs, "room", room)
 		} else if free > 4*reserve { // with less, a shortage returns whenever the log grows
 			advice = adviceHasSpace
 		} else if revision > int64(m.metrics.value("etcd_debugging_mvcc_compact_revision")) && float64(m.status.DbSize) >= missing {

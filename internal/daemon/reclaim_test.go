@@ -1,0 +1,313 @@
+package daemon_test
+
+import (
+	"crypto/sha256"
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+	"github.com/dustin/go-humanize"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"holdfast/internal/daemon"
+	"holdfast/internal/daemon/wiring"
+	"holdfast/internal/feature/diagnose/doctor"
+	"holdfast/internal/holdfastpb"
+	"holdfast/internal/testkit/membertest"
+)
+
+var (
+	fullDiskSeeds = flag.Int("full-disk-seeds", 4, "the number of seeds of TestCompactionFreesAFullDisk")
+	fullDiskBytes = flag.Int("full-disk-bytes", 6e6, "the least size of its stores; the greatest is twice that")
+)
+
+// tightReserve is the reserve of these tests. All files shrink with it, so a store of 12 MB stands for one of 1.5 GB.
+const tightReserve = 2 << 20
+
+// storeDisk is a disk in memory on which only the store takes space.
+type storeDisk struct {
+	vfs.FS
+	mem  *vfs.MemFS
+	size atomic.Int64
+
+	mu        sync.Mutex
+	leastFree int64      // at any sync of a file of the store
+	cutAfter  int        // such syncs until image is taken
+	image     *vfs.MemFS // the disk after a power cut
+}
+
+func newStoreDisk(mem *vfs.MemFS, size int64) *storeDisk {
+	d := &storeDisk{mem: mem, leastFree: size}
+	d.size.Store(size)
+	d.FS = errorfs.Wrap(mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
+		if isSync(op) && strings.HasPrefix(op.Path, "data/store") {
+			d.mu.Lock()
+			defer d.mu.Unlock()
+			d.leastFree = min(d.leastFree, d.size.Load()-d.used())
+			if d.cutAfter--; d.cutAfter == 0 {
+				d.image = mem.CrashClone(vfs.CrashCloneCfg{})
+			}
+		}
+		return nil
+	}))
+	return d
+}
+
+func (d *storeDisk) used() (bytes int64) {
+	dirs, _ := d.mem.List("data")
+	for _, dir := range dirs {
+		if !strings.HasPrefix(dir, "store") {
+			continue
+		}
+		names, _ := d.mem.List("data/" + dir)
+		for _, name := range names {
+			if info, err := d.mem.Stat("data/" + dir + "/" + name); err == nil {
+				bytes += info.Size()
+			}
+		}
+	}
+	return bytes
+}
+
+func (d *storeDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
+	return vfs.DiskUsage{AvailBytes: uint64(max(d.size.Load()-d.used(), 0)), TotalBytes: 1 << 40}, nil
+}
+
+// planCut makes the disk keep an image of itself at a later sync.
+func (d *storeDisk) planCut(syncs int) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.cutAfter = syncs
+}
+
+func (d *storeDisk) results() (leastFree int64, image *vfs.MemFS) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.leastFree, d.image
+}
+
+// tightMember is a member on a storeDisk, with a ledger of its values.
+type tightMember struct {
+	t      *testing.T
+	disk   *storeDisk
+	member *daemon.Member
+	client *clientv3.Client
+
+	sums     map[string][sha256.Size]byte
+	garbage  int64 // the bytes of replaced values that no compression can save
+	revision int64
+}
+
+func startTight(t *testing.T) *tightMember {
+	m := &tightMember{t: t, sums: make(map[string][sha256.Size]byte)}
+	m.startOn(newStoreDisk(vfs.NewCrashableMem(), 1<<40))
+	return m
+}
+
+func (m *tightMember) check(err error) {
+	m.t.Helper()
+	if err != nil {
+		m.t.Fatal(err)
+	}
+}
+
+// startOn starts the member, or restarts it. Its files have the usual proportions to the reserve.
+func (m *tightMember) startOn(disk *storeDisk) {
+	if m.member != nil {
+		m.check(m.member.Close())
+	}
+	c := settings()
+	c.MinFreeBytes = tightReserve
+	m.disk, m.member = disk, start(m.t, c, daemon.Options{FS: disk, Sizes: wiring.Sizes{
+		SegmentBytes: tightReserve / 16, MemTableBytes: tightReserve / 16,
+		FlushLogBytes: tightReserve / 4, LevelBytes: tightReserve / 4, KeepLogBytes: tightReserve,
+	}})
+	m.client = testClient(m.t, m.member.ClientEndpoints()[0])
+}
+
+// fill writes about total bytes of noise. next returns the key of each put, and the bytes of noise and of zeros in its
+// value.
+func (m *tightMember) fill(total int, next func(i int) (key, noise, zeros int)) {
+	source, sizes := rand.NewChaCha8([32]byte{}), make(map[string]int)
+	for i := 0; total > 0; {
+		var puts []clientv3.Op
+		inTxn := make(map[string]bool)
+		for bytes := 0; bytes < 30_000 && len(puts) < 100; i++ {
+			number, noise, zeros := next(i)
+			key, value := fmt.Sprintf("k%07d", number), make([]byte, noise+zeros)
+			if inTxn[key] {
+				break
+			}
+			_, _ = source.Read(value[:noise])
+			puts = append(puts, clientv3.OpPut(key, string(value)))
+			m.garbage += int64(sizes[key])
+			inTxn[key], sizes[key], m.sums[key] = true, noise, sha256.Sum256(value)
+			bytes += len(value)
+			total -= noise
+		}
+		r, err := m.client.Txn(within(m.t)).Then(puts...).Commit()
+		m.check(err)
+		m.revision = r.Header.Revision
+	}
+}
+
+// compactWith leaves this many bytes free, and compacts. It returns the size of the store before that.
+func (m *tightMember) compactWith(free int64) (before int64) {
+	time.Sleep(2 * time.Second)
+	before = m.disk.used()
+	m.disk.size.Store(before + free)
+	time.Sleep(2 * time.Second)
+	_, err := m.client.Compact(within(m.t), m.revision)
+	m.check(err)
+	return before
+}
+
+// awaitFreed waits until three quarters of the garbage that exceeds a sixteenth of the store are freed.
+func (m *tightMember) awaitFreed(before int64) {
+	m.t.Helper()
+	want := before - (m.garbage-before/16)*3/4
+	for deadline := time.Now().Add(2 * time.Minute); m.disk.used() > want; time.Sleep(time.Second) {
+		if time.Now().After(deadline) {
+			m.t.Fatalf("the store had %d bytes with %d of garbage, and has %d instead of at most %d",
+				before, m.garbage, m.disk.used(), want)
+		}
+	}
+}
+
+func (m *tightMember) checkValues() {
+	m.t.Helper()
+	found := 0
+	for from, more := "k", true; more; {
+		r, err := m.client.Get(within(m.t), from, clientv3.WithRange("l"), clientv3.WithLimit(1000))
+		m.check(err)
+		for _, kv := range r.Kvs {
+			if sha256.Sum256(kv.Value) != m.sums[string(kv.Key)] {
+				m.t.Fatalf("%s has a wrong value", kv.Key)
+			}
+			from = string(kv.Key) + "\x00"
+		}
+		found, more = found+len(r.Kvs), r.More
+	}
+	if found != len(m.sums) {
+		m.t.Errorf("%d keys instead of %d", found, len(m.sums))
+	}
+}
+
+// randomLoad chooses the sizes of values, their order, and the share of puts that replace a value.
+func randomLoad(t *testing.T, seed, total int, random *rand.Rand) func(int) (key, noise, zeros int) {
+	sizes := [][]int{{10_000}, {300, 3000, 5000, 40_000}, {3000}, {4200, 6000}, {600}}[seed%5]
+	replacing := []float64{0.1, 0.15, 0.3, 0.5, 0.8}[random.IntN(5)]
+	ascending, hot, compressible := random.IntN(4) == 0, random.IntN(4) == 0, random.IntN(3) == 0
+	loadFirst := random.IntN(2) == 0 // all keys exist before the first is replaced, which makes wide tables
+	t.Logf("sizes %v, replacing %v, ascending %v, hot %v, compressible %v, load first %v",
+		sizes, replacing, ascending, hot, compressible, loadFirst)
+	var keys []int
+	loaded := 0
+	return func(i int) (key, noise, zeros int) {
+		noise = sizes[random.IntN(len(sizes))]
+		replaces := random.Float64() < replacing
+		if loadFirst {
+			replaces = float64(loaded) > float64(total)*(1-replacing)
+		}
+		if replaces && len(keys) > 0 {
+			among := len(keys)
+			if hot {
+				among = among/50 + 1
+			}
+			return keys[random.IntN(among)], noise, 0
+		}
+		if key = random.IntN(1e7); ascending {
+			key = i
+		}
+		keys = append(keys, key)
+		if compressible {
+			noise, zeros = noise/3, noise-noise/3
+		}
+		loaded += noise
+		return key, noise, zeros
+	}
+}
+
+// With about the reserve free, a compaction frees three quarters of the garbage that exceeds a sixteenth of the store.
+// That holds for any sizes and order of writes, and across restarts and power cuts. It never takes the whole reserve.
+func TestCompactionFreesAFullDisk(t *testing.T) {
+	for seed := range *fullDiskSeeds {
+		if testing.Short() && seed > 0 {
+			break
+		}
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
+			membertest.Virtual(t, func(t *testing.T) { testCompactionFreesAFullDisk(t, seed) })
+		})
+	}
+}
+
+func testCompactionFreesAFullDisk(t *testing.T, seed int) {
+	random, m := rand.New(rand.NewPCG(uint64(seed), 0)), startTight(t)
+	total := *fullDiskBytes + random.IntN(*fullDiskBytes)
+	m.fill(total, randomLoad(t, seed, total, random))
+	if random.IntN(2) == 0 {
+		m.startOn(m.disk) // the member forgets the size of its history
+	}
+	before := m.compactWith(tightReserve * int64(85+random.IntN(20)) / 100)
+	for cuts := 0; ; cuts++ {
+		m.disk.planCut(1 + random.IntN(150))
+		m.awaitFreed(before)
+		leastFree, image := m.disk.results()
+		if leastFree < tightReserve/8 {
+			t.Errorf("only %d bytes were free", leastFree)
+		}
+		if image == nil || cuts == 2 {
+			break
+		}
+		m.startOn(newStoreDisk(image, m.disk.size.Load()))
+	}
+	m.checkValues()
+}
+
+// A member that has no room to free its garbage takes none, and fails a defragmentation. The room that "status" asks
+// for is enough, and the defragmentation then succeeds only when the space is free.
+func TestNoRoomToReclaim(t *testing.T) { membertest.Virtual(t, testNoRoomToReclaim) }
+
+func testNoRoomToReclaim(t *testing.T) {
+	random, m := rand.New(rand.NewPCG(1, 1)), startTight(t)
+	m.fill(6e6, func(int) (key, noise, zeros int) { return random.IntN(300), 10_000, 0 })
+	m.startOn(m.disk) // flushes the store
+	before := m.compactWith(tightReserve / 40)
+	defragment := func() error {
+		_, err := clientv3.RetryMaintenanceClient(m.client, m.client.ActiveConnection()).Defragment(within(t), nil)
+		return err
+	}
+	if err := defragment(); err == nil || !strings.Contains(err.Error(), "free another") {
+		t.Fatalf("the defragmentation says %v", err)
+	}
+	untilRefused(t, m.client)
+	time.Sleep(time.Minute)
+	if grown := m.disk.used() - before; grown > tightReserve/100 {
+		t.Errorf("the store has grown by %d bytes", grown)
+	}
+	overviews := holdfastpb.NewOverviewClient(m.client.ActiveConnection())
+	overview, err := overviews.Get(within(t), &holdfastpb.OverviewRequest{})
+	m.check(err)
+	summary := doctor.Summarize(overview, nil)
+	_, advice, _ := strings.Cut(fmt.Sprint(summary.Verdict.Steps), "Free ")
+	figure, _, _ := strings.Cut(advice, " on ")
+	room, err := humanize.ParseBytes(figure)
+	if err != nil || room > tightReserve {
+		t.Fatalf("the verdict is %+v, with %+v", summary.Verdict, summary.Findings)
+	}
+	m.disk.size.Add(int64(room))
+	m.check(defragment())
+	if free := m.disk.size.Load() - m.disk.used(); free < tightReserve {
+		t.Errorf("after the defragmentation only %d bytes are free", free)
+	}
+	m.awaitFreed(before)
+	untilAccepted(t, m.client)
+	m.checkValues()
+}
