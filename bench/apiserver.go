@@ -11,14 +11,15 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"time"
+
+	"holdfast/internal/testkit/launch"
 )
 
 // A kubeAPIServer is a real kube-apiserver on a cluster. Its clients log in with the cluster's certificate.
 type kubeAPIServer struct {
-	*server
-	client *http.Client
+	process *launch.Member
+	client  *http.Client
 }
 
 // findAPIServer returns the path of kube-apiserver: in KUBERNETES, where scripts/kubernetes.sh installs it, or on the PATH.
@@ -30,30 +31,36 @@ func findAPIServer() (string, error) {
 }
 
 // newKubeAPIServer does not start it yet. It has its defaults, except for admission that needs controllers.
-func (t *trial) newKubeAPIServer(program string, c *cluster) (*kubeAPIServer, error) {
+func newKubeAPIServer(program, dir string, i *launch.TLS, members ...*launch.Member) (*kubeAPIServer, error) {
 	var endpoints []string
-	for _, v := range c.members {
-		endpoints = append(endpoints, v.url())
+	for _, v := range members {
+		endpoints = append(endpoints, v.ClientURL())
 	}
-	i := t.identity
-	v, err := locate(system{name: "kube-apiserver", command: func(p place) []string {
-		_, port, _ := net.SplitHostPort(p.client)
-		return []string{program, "--etcd-servers=" + strings.Join(endpoints, ","), "--etcd-cafile=" + i.certificate, "--etcd-certfile=" + i.certificate, "--etcd-keyfile=" + i.key,
-			"--bind-address=127.0.0.1", "--secure-port=" + port, "--advertise-address=127.0.0.1", "--endpoint-reconciler-type=none", "--service-cluster-ip-range=10.1.0.0/16",
-			"--tls-cert-file=" + i.certificate, "--tls-private-key-file=" + i.key, "--client-ca-file=" + i.certificate, "--disable-admission-plugins=ServiceAccount",
-			"--service-account-issuer=bench", "--service-account-key-file=" + i.certificate, "--service-account-signing-key-file=" + i.key}
-	}}, filepath.Join(t.dir, "kube-apiserver"), "")
+	command := func(m *launch.Member) []string {
+		_, port, _ := net.SplitHostPort(m.Client)
+		return []string{program, "--etcd-servers=" + strings.Join(endpoints, ","),
+			"--etcd-cafile=" + i.CertFile, "--etcd-certfile=" + i.CertFile, "--etcd-keyfile=" + i.KeyFile,
+			"--bind-address=127.0.0.1", "--secure-port=" + port, "--advertise-address=127.0.0.1",
+			"--endpoint-reconciler-type=none", "--service-cluster-ip-range=10.1.0.0/16",
+			"--tls-cert-file=" + i.CertFile, "--tls-private-key-file=" + i.KeyFile, "--client-ca-file=" + i.CertFile,
+			"--disable-admission-plugins=ServiceAccount", "--service-account-issuer=bench",
+			"--service-account-key-file=" + i.CertFile, "--service-account-signing-key-file=" + i.KeyFile}
+	}
+	const name = "kube-apiserver"
+	v, err := launch.NewMember(launch.Server{Name: name, Command: command}, filepath.Join(dir, name))
 	if err != nil {
 		return nil, err
 	}
-	v.identity = i
-	return &kubeAPIServer{v, &http.Client{Transport: &http.Transport{TLSClientConfig: i.client.Clone(), ForceAttemptHTTP2: true}}}, nil
+	v.TLS, v.Network = i, members[0].Network
+	dial := func(ctx context.Context, _, address string) (net.Conn, error) { return v.Network.Dial(ctx, address) }
+	transport := &http.Transport{DialContext: dial, TLSClientConfig: i.Client.Clone(), ForceAttemptHTTP2: true}
+	return &kubeAPIServer{v, &http.Client{Transport: transport}}, nil
 }
 
 // start starts it, and returns the time until it is ready and lists pods from its cache.
 func (a *kubeAPIServer) start(ctx context.Context) (time.Duration, error) {
 	began := time.Now()
-	if err := a.exec(); err != nil {
+	if err := a.process.Start(); err != nil {
 		return 0, err
 	}
 	for {
@@ -65,26 +72,25 @@ func (a *kubeAPIServer) start(ctx context.Context) (time.Duration, error) {
 			return time.Since(began), nil
 		}
 		select {
-		case <-a.ended:
-			return 0, fmt.Errorf("kube-apiserver has ended (%w):\n%s", a.exit, a.logTail())
+		case <-a.process.Done():
+			return 0, fmt.Errorf("kube-apiserver has ended (%w):\n%s", a.process.Wait(), a.process.LogTail())
 		case <-time.After(50 * time.Millisecond):
 		}
 		if ctx.Err() != nil || time.Since(began) > startTimeout {
-			return 0, fmt.Errorf("kube-apiserver is not ready: %w\n%s", err, a.logTail())
+			return 0, fmt.Errorf("kube-apiserver is not ready: %w\n%s", err, a.process.LogTail())
 		}
 	}
 }
 
+// kill ends it, if it runs.
 func (a *kubeAPIServer) kill() {
-	if a.process != nil {
-		_ = a.stop(syscall.SIGKILL)
-	}
+	a.process.Kill()
 	a.client.CloseIdleConnections()
 }
 
 // call sends a request with a body in JSON. Any status but success is an error.
 func (a *kubeAPIServer) call(ctx context.Context, method, path, body string) error {
-	r, err := http.NewRequestWithContext(ctx, method, a.url()+path, strings.NewReader(body))
+	r, err := http.NewRequestWithContext(ctx, method, a.process.ClientURL()+path, strings.NewReader(body))
 	if err != nil {
 		return err
 	}

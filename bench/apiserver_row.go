@@ -18,6 +18,7 @@ import (
 	"holdfast/bench/kubeobject"
 	"holdfast/bench/stats"
 	"holdfast/bench/usage"
+	"holdfast/internal/testkit/launch"
 )
 
 const (
@@ -39,8 +40,8 @@ func realAPIServer(ctx context.Context, t *trial) ([]figure, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer c.kill()
-	a, err := t.newKubeAPIServer(program, c)
+	defer c.Close()
+	a, err := newKubeAPIServer(program, t.dir, t.identity, c.Members...)
 	if err != nil {
 		return nil, err
 	}
@@ -51,7 +52,7 @@ func realAPIServer(ctx context.Context, t *trial) ([]figure, error) {
 	if err := a.call(ctx, http.MethodPost, "/api/v1/namespaces", `{"metadata":{"name":"bench"}}`); err != nil {
 		return nil, err
 	}
-	before, err := usage.SettleAll(ctx, c.pids(), t.scale.Settle)
+	before, err := usage.SettleAll(ctx, c.Pids(), t.scale.Settle)
 	if err != nil {
 		return nil, err
 	}
@@ -70,7 +71,7 @@ func realAPIServer(ctx context.Context, t *trial) ([]figure, error) {
 	if err != nil {
 		return nil, err
 	}
-	after, err := usage.SettleAll(ctx, c.pids(), t.scale.Settle)
+	after, err := usage.SettleAll(ctx, c.Pids(), t.scale.Settle)
 	if err != nil {
 		return nil, err
 	}
@@ -84,7 +85,7 @@ func realAPIServer(ctx context.Context, t *trial) ([]figure, error) {
 		return nil, err
 	}
 	a.kill()
-	written, stored, err := c.members[0].podBytes(ctx)
+	written, stored, err := t.podBytes(ctx, c.Members[0])
 	if err != nil {
 		return nil, err
 	}
@@ -111,7 +112,7 @@ func inParallel(ctx context.Context, count, rate int, call func(context.Context,
 		due := time.Now()
 		if rate > 0 {
 			due = began.Add(schedule{rate}.due(n))
-			sleepUntil(due)
+			launch.SleepUntil(due)
 		}
 		group.Go(func() error {
 			err := call(ctx, n)
@@ -125,8 +126,8 @@ func inParallel(ctx context.Context, count, rate int, call func(context.Context,
 
 // podBytes returns the size of both versions of all pods. It then stops the member, and returns the size of its store
 // without the log.
-func (v *server) podBytes(ctx context.Context) (written, stored int64, err error) {
-	conn, err := v.dial()
+func (t *trial) podBytes(ctx context.Context, v *launch.Member) (written, stored int64, err error) {
+	conn, err := v.Dial()
 	if err != nil {
 		return 0, 0, err
 	}
@@ -146,14 +147,14 @@ func (v *server) podBytes(ctx context.Context) (written, stored int64, err error
 	for _, pod := range first.GetKvs() {
 		written += int64(len(pod.Value))
 	}
-	if err := v.stop(syscall.SIGTERM); err != nil {
+	if err := v.Stop(syscall.SIGTERM); err != nil {
 		return 0, 0, err
 	}
 	folder := "store-1"
-	if !v.system.ours {
+	if !t.system.ours {
 		folder = "member/snap"
 	}
-	stored, err = usage.DiskBytes(filepath.Join(v.dir, folder))
+	stored, err = usage.DiskBytes(filepath.Join(v.Dir, folder))
 	return written, stored, err
 }
 

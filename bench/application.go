@@ -9,12 +9,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"go.uber.org/zap"
-	"google.golang.org/grpc"
-
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"holdfast/bench/stats"
+	"holdfast/internal/testkit/launch"
 )
 
 // The application of the rows fault-* is etcd's Go client with all endpoints and default settings.
@@ -64,15 +62,6 @@ func (s *session) start(ctx context.Context, client *clientv3.Client, running *s
 	return nil
 }
 
-// applicationClient returns a client with all endpoints of the cluster.
-func (c *cluster) applicationClient() (*clientv3.Client, error) {
-	config := clientv3.Config{Logger: zap.NewNop(), DialOptions: []grpc.DialOption{grpc.WithContextDialer(c.members[0].network.dial)}}
-	for _, v := range c.members {
-		config.Endpoints = append(config.Endpoints, v.url())
-	}
-	return clientv3.New(config)
-}
-
 // A result is what became of one request.
 type result struct {
 	ended    time.Time // zero if it has failed
@@ -80,14 +69,14 @@ type result struct {
 }
 
 // runApplication sends requests at a constant rate, and calls begin after beforeFault. The fault lasts for t.scale.Fault.
-func runApplication(ctx context.Context, t *trial, c *cluster, fault string, begin func() error) ([]figure, error) {
+func runApplication(ctx context.Context, t *trial, c *launch.Cluster, fault string, begin func() error) ([]figure, error) {
 	streams, stop := context.WithCancel(ctx)
 	var streaming, requesting sync.WaitGroup
 	defer streaming.Wait()
 	defer stop()
 	sessions := make([]session, applicationSessions)
 	for i := range sessions {
-		client, err := c.applicationClient()
+		client, err := clientv3.New(c.ClientConfig())
 		if err != nil {
 			return nil, err
 		}
@@ -97,7 +86,7 @@ func runApplication(ctx context.Context, t *trial, c *cluster, fault string, beg
 		}
 		time.Sleep(2 * time.Second / applicationSessions) // spreads the renewals over their interval
 	}
-	client, err := c.applicationClient()
+	client, err := clientv3.New(c.ClientConfig())
 	if err != nil {
 		return nil, err
 	}
@@ -108,7 +97,7 @@ func runApplication(ctx context.Context, t *trial, c *cluster, fault string, beg
 	latencies := make([]time.Duration, len(results))
 	first, began := requests.before(beforeFault), time.Now()
 	for n := 0; n < len(results) && err == nil && ctx.Err() == nil; n++ {
-		if sleepUntil(began.Add(requests.due(n))); n == first {
+		if launch.SleepUntil(began.Add(requests.due(n))); n == first {
 			err = begin()
 			began = time.Now().Add(-beforeFault)
 		}

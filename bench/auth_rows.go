@@ -22,15 +22,15 @@ func authenticatedPuts(ctx context.Context, t *trial) ([]figure, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer v.stop(syscall.SIGKILL)
-	conn, err := v.dial()
+	defer v.Kill()
+	conn, err := v.Dial()
 	if err != nil {
 		return nil, err
 	}
 	defer conn.Close()
 	auth := pb.NewAuthClient(conn)
 	each := func(ctx context.Context) (float64, error) {
-		if _, err := usage.Settle(ctx, v.pid(), t.scale.Settle); err != nil {
+		if _, err := usage.Settle(ctx, v.Pid(), t.scale.Settle); err != nil {
 			return 0, err
 		}
 		c, err := t.cost(ctx, v, overwrites(100, t.scale.Operations, keys))
@@ -71,7 +71,7 @@ func authenticatedPuts(ctx context.Context, t *trial) ([]figure, error) {
 		{metric: "cpu/op", unit: "µs", value: authenticated},
 		{metric: "cpu/op of plain puts", unit: "µs", value: plain},
 		{metric: "cpu against plain", unit: "x", value: authenticated / plain},
-	}, v.stop(syscall.SIGTERM)
+	}, v.Stop(syscall.SIGTERM)
 }
 
 // enableAuth creates root and a user with access to the keys of the benchmark, and enables

@@ -9,6 +9,8 @@ import (
 	"google.golang.org/grpc"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"holdfast/internal/testkit/launch"
 )
 
 // What a careful client does: at each step a put that it watches, a list and a keep-alive.
@@ -45,9 +47,9 @@ func prefixRange(prefix string) *pb.RangeRequest {
 
 // startCareful starts a careful client. The keys of its list must exist. If login is set, it also logs in as
 // root again and again. stop ends the client after its current requests.
-func startCareful(ctx context.Context, v *server, login bool) (stop func() carefulWaits, err error) {
+func startCareful(ctx context.Context, v *launch.Member, login bool) (stop func() carefulWaits, err error) {
 	c := &carefulClient{}
-	if c.conn, err = v.dial(); err != nil {
+	if c.conn, err = v.Dial(); err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithCancel(ctx)

@@ -4,12 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"syscall"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"holdfast/bench/stats"
 	"holdfast/bench/usage"
+	"holdfast/internal/testkit/launch"
 )
 
 // careful measures how one client delays others: with careless requests, and with floods of writes.
@@ -29,9 +29,9 @@ func longestWaits(ctx context.Context, t *trial) ([]figure, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer v.stop(syscall.SIGKILL)
+	defer v.Kill()
 	var figures []figure
-	err = t.besideCareless(ctx, []*server{v}, func(l careless, waits carefulWaits) error {
+	err = t.besideCareless(ctx, []*launch.Member{v}, func(l careless, waits carefulWaits) error {
 		f := figure{metric: "beside " + l.name, unit: "ms", value: stats.Milliseconds(waits.longest)}
 		switch {
 		case waits.err != nil && t.system.ours:
@@ -47,10 +47,10 @@ func longestWaits(ctx context.Context, t *trial) ([]figure, error) {
 
 // besideCareless runs each careless load against the first member, with a careful client at every member. It
 // passes the worst experience of these clients to result.
-func (t *trial) besideCareless(ctx context.Context, members []*server, result func(careless, carefulWaits) error) error {
+func (t *trial) besideCareless(ctx context.Context, members []*launch.Member, result func(careless, carefulWaits) error) error {
 	c := &carelessClient{carelessScale: t.scale.Careless, v: members[0]}
 	var err error
-	if c.conn, err = c.v.dial(); err != nil {
+	if c.conn, err = c.v.Dial(); err != nil {
 		return err
 	}
 	defer c.conn.Close()
@@ -68,13 +68,13 @@ func (t *trial) besideCareless(ctx context.Context, members []*server, result fu
 			err = result(l, waits)
 		}
 		if err != nil {
-			return fmt.Errorf("beside %s: %w\n%s", l.name, err, c.v.logTail())
+			return fmt.Errorf("beside %s: %w\n%s", l.name, err, c.v.LogTail())
 		}
 	}
 	return nil
 }
 
-func (t *trial) besideOne(ctx context.Context, members []*server, c *carelessClient, l careless) (worst carefulWaits, err error) {
+func (t *trial) besideOne(ctx context.Context, members []*launch.Member, c *carelessClient, l careless) (worst carefulWaits, err error) {
 	if l.prepare != nil {
 		if err := l.prepare(c, ctx); err != nil {
 			return worst, err
@@ -82,7 +82,7 @@ func (t *trial) besideOne(ctx context.Context, members []*server, c *carelessCli
 	}
 	// A member that lags would not know the keys or the users yet. AuthStatus goes through the log or a read index.
 	for _, v := range members[1:] {
-		conn, err := v.dial()
+		conn, err := v.Dial()
 		if err != nil {
 			return worst, err
 		}
@@ -91,7 +91,7 @@ func (t *trial) besideOne(ctx context.Context, members []*server, c *carelessCli
 			return worst, err
 		}
 	}
-	if _, err := usage.Settle(ctx, c.v.pid(), t.scale.Settle); err != nil {
+	if _, err := usage.Settle(ctx, c.v.Pid(), t.scale.Settle); err != nil {
 		return worst, err
 	}
 	for _, v := range members {

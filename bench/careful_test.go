@@ -4,6 +4,8 @@ import (
 	"os"
 	"testing"
 	"time"
+
+	"holdfast/internal/testkit/launch"
 )
 
 // TestCarefulClient runs a careful client at each of three members beside every careless load. No careful
@@ -14,7 +16,7 @@ func TestCarefulClient(t *testing.T) {
 		t.Skip("it runs three members under load")
 	}
 	dir := t.TempDir()
-	systems, err := bothSystems(settings{binary: os.Getenv("HOLDFAST_BINARY")}, dir)
+	systems, err := bothSystems(settings{binary: os.Getenv("HOLDFAST_BINARY")})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -24,12 +26,12 @@ func TestCarefulClient(t *testing.T) {
 	if full {
 		run.scale = fullScale
 	}
-	c, err := run.startCluster(t.Context())
+	c, err := launch.StartCluster(t.Context(), run.config(clusterSize))
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer c.kill()
-	if err := run.besideCareless(t.Context(), c.members, func(l careless, waits carefulWaits) error {
+	defer c.Close()
+	if err := run.besideCareless(t.Context(), c.Members, func(l careless, waits carefulWaits) error {
 		t.Logf("beside %s: longest wait %v, for a keep-alive %v", l.name, waits.longest.Round(time.Millisecond), waits.renewal.Round(time.Millisecond))
 		if waits.err != nil {
 			t.Errorf("beside %s: %v", l.name, waits.err)

@@ -20,6 +20,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"holdfast/internal/testkit/launch"
 )
 
 // carelessScale is the size of the careless loads.
@@ -61,7 +63,7 @@ const (
 // A carelessClient runs the careless loads against a server.
 type carelessClient struct {
 	carelessScale
-	v    *server
+	v    *launch.Member
 	conn *grpc.ClientConn
 }
 
@@ -170,7 +172,7 @@ func (c *carelessClient) unread(ctx context.Context, clients int, method string,
 	defer cancel()
 	return together(clients, func(i int) error {
 		// With a static window, gRPC accepts only that much before the application reads.
-		conn, err := grpc.NewClient("passthrough:///"+c.v.client, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithStaticStreamWindowSize(64<<10))
+		conn, err := grpc.NewClient("passthrough:///"+c.v.Client, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithStaticStreamWindowSize(64<<10))
 		if err != nil {
 			return err
 		}
@@ -247,7 +249,7 @@ func (c *carelessClient) jsonBodies(ctx context.Context) error {
 }
 
 func (c *carelessClient) post(ctx context.Context, path string, body []byte) (answered bool, err error) {
-	request, err := http.NewRequestWithContext(ctx, http.MethodPost, c.v.url()+path, bytes.NewReader(body))
+	request, err := http.NewRequestWithContext(ctx, http.MethodPost, c.v.ClientURL()+path, bytes.NewReader(body))
 	if err != nil {
 		return false, err
 	}

@@ -40,7 +40,7 @@ type event struct {
 // record keeps a timeline for the chart. The latencies are those of requests at a constant rate. A repeat of the row
 // replaces it.
 func (t *trial) record(line timeline, latencies []time.Duration) {
-	line.row, line.system = t.row, t.system.name
+	line.row, line.system = t.row, t.system.Name
 	for n, latency := range latencies {
 		step := &line.longest[n*timelineSteps/len(latencies)]
 		*step = max(*step, latency)
@@ -57,7 +57,7 @@ func writeChart(path string, systems []system, timelines []timeline) error {
 			fmt.Fprintf(&b, "<g transform=\"translate(0 %d)\">\n%s</g>\n", len(rows)*panelHeight, line.axes())
 			rows = append(rows, line.row)
 		}
-		i := slices.IndexFunc(systems, func(s system) bool { return s.name == line.system })
+		i := slices.IndexFunc(systems, func(s system) bool { return s.Name == line.system })
 		fmt.Fprintf(&b, "<g transform=\"translate(0 %d)\">\n%s</g>\n", slices.Index(rows, line.row)*panelHeight, line.curve(i))
 	}
 	return os.WriteFile(path, chartFile(len(rows), b.String()), 0o644)

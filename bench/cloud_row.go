@@ -12,6 +12,8 @@ import (
 
 	"holdfast/bench/stats"
 	"holdfast/bench/usage"
+	"holdfast/internal/testkit/hardware"
+	"holdfast/internal/testkit/launch"
 )
 
 // The delays of the rows members-put-1 and members-get-1, unless flags set them.
@@ -28,7 +30,7 @@ func cloudPuts(ctx context.Context, t *trial) ([]figure, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer c.kill()
+	defer c.Close()
 	disk, err := newProbe(t.dir)
 	if err != nil {
 		return nil, err
@@ -38,11 +40,11 @@ func cloudPuts(ctx context.Context, t *trial) ([]figure, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer network.conn.Close()
+	defer network.close()
 	syncs, synced := make(chan struct{}), make(chan error, 1)
 	defer close(syncs)
 	go func() {
-		synced <- withSlowSyncs(t.shape.syncDelay, func() error {
+		synced <- launch.WithSlowSyncs(hardware.Latency{Min: t.shape.syncDelay}, func() error {
 			for range syncs {
 				synced <- disk.sync()
 			}
@@ -62,14 +64,14 @@ func cloudPuts(ctx context.Context, t *trial) ([]figure, error) {
 		syncs <- struct{}{} // the servers have the same filter, so it works
 		return errors.Join(<-synced, network.ping())
 	}
-	before, err := usage.SettleAll(ctx, c.pids(), t.scale.Settle)
+	before, err := usage.SettleAll(ctx, c.Pids(), t.scale.Settle)
 	if err != nil {
 		return nil, err
 	}
-	if _, err := l.run(ctx, c.members[0]); err != nil {
-		return nil, fmt.Errorf("%w\n%s", err, c.members[0].logTail())
+	if _, err := l.run(ctx, c.Members[0]); err != nil {
+		return nil, fmt.Errorf("%w\n%s", err, c.Members[0].LogTail())
 	}
-	after, err := usage.SettleAll(ctx, c.pids(), t.scale.Settle)
+	after, err := usage.SettleAll(ctx, c.Pids(), t.scale.Settle)
 	if err != nil {
 		return nil, err
 	}
@@ -93,19 +95,19 @@ func cloudGets(ctx context.Context, t *trial) ([]figure, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer c.kill()
+	defer c.Close()
 	network, err := newPinger(t.shape.roundTrip)
 	if err != nil {
 		return nil, err
 	}
-	defer network.conn.Close()
-	follower := c.members[1]
+	defer network.close()
+	follower := c.Members[1]
 	if _, err := fillUp(1).run(ctx, follower); err != nil {
-		return nil, fmt.Errorf("%w\n%s", err, follower.logTail())
+		return nil, fmt.Errorf("%w\n%s", err, follower.LogTail())
 	}
 
 	// Not the connection of a lone client: its blocking reads would delay the relays, which run in this process.
-	conn, err := follower.connect(false)
+	conn, err := connect(follower, false)
 	if err != nil {
 		return nil, err
 	}
@@ -116,7 +118,7 @@ func cloudGets(ctx context.Context, t *trial) ([]figure, error) {
 		for _, serializable := range []bool{false, true} {
 			began := time.Now()
 			if _, err := kv.Range(ctx, &pb.RangeRequest{Key: keyOf(0), Serializable: serializable}); err != nil {
-				return nil, fmt.Errorf("%w\n%s", err, follower.logTail())
+				return nil, fmt.Errorf("%w\n%s", err, follower.LogTail())
 			}
 			latencies[serializable] = append(latencies[serializable], time.Since(began))
 		}

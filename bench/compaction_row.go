@@ -10,25 +10,26 @@ import (
 
 	"holdfast/bench/stats"
 	"holdfast/bench/usage"
+	"holdfast/internal/testkit/launch"
 )
 
 // compact compacts at the current revision and returns it.
-func (v *server) compact(ctx context.Context) (int64, error) {
-	head, err := v.revision(ctx)
+func compact(ctx context.Context, v *launch.Member) (int64, error) {
+	head, err := currentRevision(ctx, v)
 	if err != nil {
 		return 0, err
 	}
-	return head, v.compactAt(ctx, head, false)
+	return head, compactAt(ctx, v, head, false)
 }
 
-func (v *server) compactAt(ctx context.Context, revision int64, physical bool) error {
-	conn, err := v.dial()
+func compactAt(ctx context.Context, v *launch.Member, revision int64, physical bool) error {
+	conn, err := v.Dial()
 	if err != nil {
 		return err
 	}
 	defer conn.Close()
 	if _, err := pb.NewKVClient(conn).Compact(ctx, &pb.CompactionRequest{Revision: revision, Physical: physical}); err != nil {
-		return fmt.Errorf("compact at %d: %w\n%s", revision, err, v.logTail())
+		return fmt.Errorf("compact at %d: %w\n%s", revision, err, v.LogTail())
 	}
 	return nil
 }
@@ -45,15 +46,15 @@ func compaction(ctx context.Context, t *trial) ([]figure, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer v.stop(syscall.SIGKILL)
+	defer v.Kill()
 	if _, err := overwrites(200, revisions, keys).run(ctx, v); err != nil {
-		return nil, fmt.Errorf("%w\n%s", err, v.logTail())
+		return nil, fmt.Errorf("%w\n%s", err, v.LogTail())
 	}
-	head, err := v.revision(ctx)
+	head, err := currentRevision(ctx, v)
 	if err != nil {
 		return nil, err
 	}
-	if _, err := usage.Settle(ctx, v.pid(), t.scale.Settle); err != nil {
+	if _, err := usage.Settle(ctx, v.Pid(), t.scale.Settle); err != nil {
 		return nil, err
 	}
 	steady := overwrites(200, t.scale.paced(steadyPutsPerSecond), keys)
@@ -64,9 +65,9 @@ func compaction(ctx context.Context, t *trial) ([]figure, error) {
 	}
 	// Only compare puts that were due before the end of the compaction, or within the first second
 	// if it was shorter.
-	written := v.beside(ctx, steady)
+	written := runBeside(ctx, v, steady)
 	began := time.Now()
-	if err := v.compactAt(ctx, head, true); err != nil {
+	if err := compactAt(ctx, v, head, true); err != nil {
 		return nil, err
 	}
 	took := time.Since(began)
@@ -76,7 +77,7 @@ func compaction(ctx context.Context, t *trial) ([]figure, error) {
 	}
 	meanwhile, err := written()
 	if err != nil {
-		return nil, fmt.Errorf("%w\n%s", err, v.logTail())
+		return nil, fmt.Errorf("%w\n%s", err, v.LogTail())
 	}
 	calm, busy := stats.Percentile(before.latencies, 0.99), stats.Percentile(meanwhile.latencies, 0.99)
 	return []figure{
@@ -86,5 +87,5 @@ func compaction(ctx context.Context, t *trial) ([]figure, error) {
 		{metric: "longest put meanwhile", unit: "ms",
 			value: stats.Milliseconds(stats.Percentile(meanwhile.latencies, 1))},
 		{metric: "p99 against before", unit: "x", value: float64(busy) / float64(calm)},
-	}, v.stop(syscall.SIGTERM)
+	}, v.Stop(syscall.SIGTERM)
 }

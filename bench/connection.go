@@ -21,6 +21,8 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
+
+	"holdfast/internal/testkit/launch"
 )
 
 // A connection makes unary calls for many clients over HTTP/2. It only supports what the loads
@@ -115,8 +117,8 @@ func (b blocking) Close() error { return errors.Join(b.CloseRead(), b.file.Close
 
 // connect opens a connection to a server. If lone is set, the caller must make only one call at a
 // time.
-func (v *server) connect(lone bool) (*connection, error) {
-	conn, err := v.network.dial(context.Background(), v.client)
+func connect(v *launch.Member, lone bool) (*connection, error) {
+	conn, err := v.Network.Dial(context.Background(), v.Client)
 	if err != nil {
 		return nil, err
 	}
@@ -125,8 +127,8 @@ func (v *server) connect(lone bool) (*connection, error) {
 			return nil, err
 		}
 	}
-	if v.identity != nil {
-		config := v.identity.client.Clone()
+	if v.TLS != nil {
+		config := v.TLS.Client.Clone()
 		config.NextProtos = []string{http2.NextProtoTLS}
 		conn = tls.Client(conn, config)
 	}

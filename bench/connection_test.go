@@ -16,6 +16,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"holdfast/internal/testkit/launch"
 )
 
 // echo returns the requested key and its length. It refuses the key "refused" and does not answer
@@ -37,7 +39,7 @@ func (echo) Range(ctx context.Context, r *pb.RangeRequest) (*pb.RangeResponse, e
 }
 
 // echoes starts a server of echo.
-func echoes(t *testing.T) (*grpc.Server, *server) {
+func echoes(t *testing.T) (*grpc.Server, *launch.Member) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -47,7 +49,7 @@ func echoes(t *testing.T) (*grpc.Server, *server) {
 	pb.RegisterKVServer(s, echo{})
 	go s.Serve(l)
 	t.Cleanup(s.Stop)
-	return s, &server{place: place{client: l.Addr().String()}}
+	return s, &launch.Member{Client: l.Addr().String()}
 }
 
 // refuses checks that the caller gets the error of a refusal. runsOut checks the deadline of a
@@ -89,7 +91,7 @@ func ends(t *testing.T, s *grpc.Server, kv pb.KVClient) {
 // end of the server.
 func TestConnection(t *testing.T) {
 	s, v := echoes(t)
-	c, err := v.connect(false)
+	c, err := connect(v, false)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -127,7 +129,7 @@ func TestConnection(t *testing.T) {
 func TestLoneConnection(t *testing.T) {
 	s, v := echoes(t)
 	connect := func() pb.KVClient {
-		c, err := v.connect(true)
+		c, err := connect(v, true)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -47,11 +47,11 @@ func oneCore(ctx context.Context, t *trial) (figures []figure, err error) {
 	if err != nil {
 		return nil, err
 	}
-	defer v.stop(syscall.SIGKILL)
+	defer v.Kill()
 	if err := keepTo(cpuSetOf(cores[1])); err != nil {
 		return nil, err
 	}
-	if _, err := usage.Settle(ctx, v.pid(), t.scale.Settle); err != nil {
+	if _, err := usage.Settle(ctx, v.Pid(), t.scale.Settle); err != nil {
 		return nil, err
 	}
 	// With fewer clients, all of them sometimes wait for the disk, and the core is idle.
@@ -65,7 +65,7 @@ func oneCore(ctx context.Context, t *trial) (figures []figure, err error) {
 	}
 	o, err := l.run(ctx, v)
 	if err != nil {
-		return nil, fmt.Errorf("%w\n%s", err, v.logTail())
+		return nil, fmt.Errorf("%w\n%s", err, v.LogTail())
 	}
 	after, err := usage.IdleTime(cores[0])
 	if err != nil {
@@ -74,12 +74,12 @@ func oneCore(ctx context.Context, t *trial) (figures []figure, err error) {
 	share := 1 - float64(after-before)/float64(time.Since(began)) // both cover the same period
 	open := ""
 	if share < fullCore {
-		open = fmt.Sprintf("the core of %s was full to %.0f %% only", t.system.name, 100*share)
+		open = fmt.Sprintf("the core of %s was full to %.0f %% only", t.system.Name, 100*share)
 	}
 	return []figure{
 		{metric: "rate", unit: "op/s", value: cost{outcome: o}.rate(), open: open},
 		{metric: "core in use", unit: "%", value: 100 * share},
-	}, v.stop(syscall.SIGTERM)
+	}, v.Stop(syscall.SIGTERM)
 }
 
 func cpuSetOf(core int) (s unix.CPUSet) {

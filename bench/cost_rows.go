@@ -9,7 +9,6 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strings"
-	"syscall"
 	"time"
 
 	"google.golang.org/grpc"
@@ -22,6 +21,7 @@ import (
 
 	"holdfast/bench/stats"
 	"holdfast/bench/usage"
+	"holdfast/internal/testkit/launch"
 )
 
 // costGroup has the rows that look for work which costs more than on etcd.
@@ -156,7 +156,7 @@ type dataset struct {
 	grpc   *grpc.ClientConn
 	ctx    context.Context
 	t      *trial
-	v      *server
+	v      *launch.Member
 	keys   int
 	sizes  []int // the keys have them in turn
 	random *rand.ChaCha8
@@ -169,13 +169,13 @@ func costs(workloads []workload, divisor int, sizes []int) func(context.Context,
 		if err != nil {
 			return nil, err
 		}
-		defer v.stop(syscall.SIGKILL)
-		conn, err := v.connect(false)
+		defer v.Kill()
+		conn, err := connect(v, false)
 		if err != nil {
 			return nil, err
 		}
 		defer conn.Close()
-		large, err := v.dial() // conn takes only small requests
+		large, err := v.Dial() // conn takes only small requests
 		if err != nil {
 			return nil, err
 		}
@@ -191,29 +191,29 @@ func costs(workloads []workload, divisor int, sizes []int) func(context.Context,
 		for _, w := range workloads {
 			some, err := d.measure(w)
 			if err != nil {
-				return nil, fmt.Errorf("%s: %w\n%s", w.name, err, v.logTail())
+				return nil, fmt.Errorf("%s: %w\n%s", w.name, err, v.LogTail())
 			}
 			if w.mark > 0 {
 				figures = append(figures, some...)
 			}
 		}
-		peak, err := usage.PeakBytes(v.pid())
+		peak, err := usage.PeakBytes(v.Pid())
 		return append(figures, figure{metric: "memory, peak", unit: "MiB", value: float64(peak) / (1 << 20)}), err
 	}
 }
 
 // measure returns the server's CPU time and disk writes for a workload, with the background work that follows it.
 func (d *dataset) measure(w workload) ([]figure, error) {
-	before, err := usage.CPUTime(d.v.pid())
-	wroteBefore, err2 := usage.WrittenBytes(d.v.pid())
+	before, err := usage.CPUTime(d.v.Pid())
+	wroteBefore, err2 := usage.WrittenBytes(d.v.Pid())
 	times, until := 0, before+min(time.Second/2, d.t.scale.Settle/10)
 	for now := before; err == nil && (times < w.times || w.times == often && now < until); times++ {
 		if err = w.do(d); err == nil {
-			now, err = usage.CPUTime(d.v.pid())
+			now, err = usage.CPUTime(d.v.Pid())
 		}
 	}
-	after, err3 := usage.Settle(d.ctx, d.v.pid(), d.t.scale.Settle)
-	wrote, err4 := usage.WrittenBytes(d.v.pid())
+	after, err3 := usage.Settle(d.ctx, d.v.Pid(), d.t.scale.Settle)
+	wrote, err4 := usage.WrittenBytes(d.v.Pid())
 	return []figure{
 		{metric: "cpu, " + w.name, unit: "ms", value: stats.Milliseconds(after-before) / float64(times),
 			ratioMark: w.mark},
@@ -350,7 +350,7 @@ func (d *dataset) resume() error {
 }
 
 func (d *dataset) await(events int, requests ...*pb.WatchCreateRequest) error {
-	w, err := d.v.watch(d.ctx, requests, 100, false)
+	w, err := openWatchers(d.ctx, d.v, requests, 100, false)
 	if err != nil {
 		return err
 	}
@@ -360,7 +360,7 @@ func (d *dataset) await(events int, requests ...*pb.WatchCreateRequest) error {
 
 // watchPrevious watches all keys with their previous values until the row ends, as Kubernetes does.
 func (d *dataset) watchPrevious() error {
-	w, err := d.v.watch(d.ctx, []*pb.WatchCreateRequest{{Key: []byte("/bench/"), RangeEnd: prefixEnd("/bench/"), PrevKv: true}}, 1, false)
+	w, err := openWatchers(d.ctx, d.v, []*pb.WatchCreateRequest{{Key: []byte("/bench/"), RangeEnd: prefixEnd("/bench/"), PrevKv: true}}, 1, false)
 	if err != nil {
 		return err
 	}

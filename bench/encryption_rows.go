@@ -14,13 +14,14 @@ import (
 	"holdfast/bench/kubeobject"
 	"holdfast/bench/stats"
 	"holdfast/bench/usage"
+	"holdfast/internal/testkit/launch"
 )
 
 // startEncryptedPair starts two single members, of which one has an encrypted data directory, and writes keys.
 func (t *trial) startEncryptedPair(ctx context.Context, keys int) (*pair, error) {
 	file := filepath.Join(t.dir, "master.key")
 	if _, err := os.Stat(file); err != nil {
-		if out, err := exec.CommandContext(ctx, t.system.command(place{})[0], "key", "new", file).CombinedOutput(); err != nil {
+		if out, err := exec.CommandContext(ctx, t.system.Binary, "key", "new", file).CombinedOutput(); err != nil {
 			return nil, fmt.Errorf("make a key: %w\n%s", err, out)
 		}
 	}
@@ -80,20 +81,20 @@ func encryptedReads(ctx context.Context, t *trial) ([]figure, error) {
 	var turns [2][]turn
 	var bytes [2]int64
 	for n := range t.scale.Pairs {
-		for i, c := range []*cluster{p.with, p.without} {
-			v := c.members[0]
+		for i, c := range []*launch.Cluster{p.with, p.without} {
+			v := c.Members[0]
 			if n == 0 {
 				if _, err := p.turn(ctx, c, fill); err != nil {
 					return nil, err
 				}
 			}
-			if err := v.stop(syscall.SIGTERM); err != nil {
+			if err := v.Stop(syscall.SIGTERM); err != nil {
 				return nil, err
 			}
-			if bytes[i], err = usage.DiskBytes(filepath.Join(v.dir, "store-1")); err != nil {
+			if bytes[i], err = usage.DiskBytes(filepath.Join(v.Dir, "store-1")); err != nil {
 				return nil, err
 			}
-			if _, err := v.again(ctx); err != nil {
+			if _, err := startAgain(ctx, v); err != nil {
 				return nil, err
 			}
 			one, err := p.turn(ctx, c, read)

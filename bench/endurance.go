@@ -78,24 +78,28 @@ func runEndurance(args []string) error {
 
 // compare runs the systems one after the other, and reports all. It judges only this build, which is the first.
 func (e endurance) compare(ctx context.Context) error {
-	both, err := bothSystems(settings{binary: e.binary}, e.dir)
+	ours, err := holdfast("holdfast", e.binary)
 	if err != nil {
 		return err
 	}
-	systems := []system{both[0]}
+	systems := []system{ours}
 	if e.previous != "" {
-		previous, err := holdfast("previous", e.previous, false)
+		previous, err := holdfast("previous", e.previous)
 		if err != nil {
 			return err
 		}
 		systems = append(systems, previous)
 	}
 	if e.etcd {
-		systems = append(systems, both[1])
+		other, err := etcd("etcd")
+		if err != nil {
+			return err
+		}
+		systems = append(systems, other)
 	}
 	var runs []*enduranceRun
 	for _, s := range systems {
-		r := &enduranceRun{system: s.name, lasting: e.lasting, megabytes: e.megabytes}
+		r := &enduranceRun{system: s.Name, lasting: e.lasting, megabytes: e.megabytes}
 		if r.err = e.run(ctx, s, r); ctx.Err() != nil {
 			return ctx.Err()
 		}
@@ -113,7 +117,7 @@ func (e endurance) compare(ctx context.Context) error {
 
 // run runs one system, and adds the readings to r. It ends at the first violation of E1.
 func (e endurance) run(ctx context.Context, s system, r *enduranceRun) error {
-	d, err := deploy(ctx, s, filepath.Join(e.dir, s.name))
+	d, err := deploy(ctx, s, filepath.Join(e.dir, s.Name))
 	if err != nil {
 		return err
 	}

@@ -10,12 +10,10 @@ import (
 	"sync"
 	"time"
 
-	"go.uber.org/zap"
-	"google.golang.org/grpc"
-
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"holdfast/bench/kubeobject"
+	"holdfast/internal/testkit/launch"
 )
 
 // enduranceRetention replaces the hour of history that install.md recommends.
@@ -23,11 +21,10 @@ const enduranceRetention = "5s"
 
 // A deployment is the cluster of an endurance run, in a network of its own.
 type deployment struct {
-	*cluster
+	*launch.Cluster
 	dir      string
-	binary   string // of Holdfast; empty for etcd
-	network  *network
-	identity *identity // names the user bench, who has the role root
+	binary   string      // of Holdfast; empty for etcd
+	identity *launch.TLS // names the user bench, who has the role root
 
 	mu struct {
 		sync.Mutex                   // held while a member's process is read or replaced
@@ -39,9 +36,6 @@ type deployment struct {
 func deploy(ctx context.Context, s system, dir string) (_ *deployment, err error) {
 	d := &deployment{dir: dir}
 	if err := os.Mkdir(dir, 0o700); err != nil {
-		return nil, err
-	}
-	if d.network, err = newNetwork(); err != nil {
 		return nil, err
 	}
 	defer func() {
@@ -56,40 +50,40 @@ func deploy(ctx context.Context, s system, dir string) (_ *deployment, err error
 	if err := configure(&s); err != nil {
 		return nil, err
 	}
-	d.identity.mutual = true
-	t := &trial{dir: dir, system: s, identity: d.identity, network: d.network, heldCalls: syncCalls}
-	if d.cluster, err = t.startCluster(ctx); err != nil {
+	d.identity.Mutual = true
+	config := launch.Config{Server: s.Server, Size: clusterSize, Dir: dir, TLS: d.identity, Faults: enduranceFaults}
+	if d.Cluster, err = launch.StartCluster(ctx, config); err != nil {
 		return nil, err
 	}
-	return d, errors.Join(d.addUsers(ctx), d.leaderFirst(ctx))
+	return d, errors.Join(d.addUsers(ctx), d.LeaderFirst(ctx))
 }
 
 // close ends the members, and removes their data but not their logs.
 func (d *deployment) close() {
-	if d.cluster != nil {
-		d.kill()
+	if d.Cluster != nil {
+		d.Close()
 	}
 	_ = os.RemoveAll(d.path("backups"))
-	_ = d.network.namespace.Close()
 }
 
 func (d *deployment) path(name string) string { return filepath.Join(d.dir, name) }
 
 // configureHoldfast follows docs/operations/install.md, with encryption and shorter periods.
 func (d *deployment) configureHoldfast(s *system) error {
-	d.binary = s.command(place{})[0]
-	s.command = func(p place) []string {
-		return []string{d.binary, "serve", "--name", p.name, "--data-dir", p.dir, "--peers", p.cluster,
-			"--listen-client-urls", p.url(), "--advertise-client-urls", p.url(),
+	d.binary = s.Binary
+	s.Command = func(p *launch.Member) []string {
+		return []string{d.binary, "serve", "--name", p.Name, "--data-dir", p.Dir, "--peers", p.InitialCluster,
+			"--listen-client-urls", p.ClientURL(), "--advertise-client-urls", p.ClientURL(),
 			"--secret-file", d.path("secret"), "--encryption-key", d.path("key"),
 			"--auto-compaction-retention", enduranceRetention, "--scrub-interval", "1m"}
 	}
+	var machine *launch.Network // the cluster has no network yet
 	for _, args := range [][]string{
 		{"secret", "new", d.path("secret")},
 		{"key", "new", d.path("key")},
 		{"certificate", "issue", "bench", "--secret-file", d.path("secret"), "--dir", d.dir},
 	} {
-		if err := d.network.run(d.binary, args...); err != nil {
+		if err := machine.Run(d.binary, args...); err != nil {
 			return err
 		}
 	}
@@ -100,17 +94,14 @@ func (d *deployment) configureHoldfast(s *system) error {
 	authority, err := os.ReadFile(d.path("ca.crt"))
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM(authority)
-	d.identity = &identity{client: &tls.Config{RootCAs: roots, Certificates: []tls.Certificate{certificate}}}
+	d.identity = &launch.TLS{Client: &tls.Config{RootCAs: roots, Certificates: []tls.Certificate{certificate}}}
 	return err
 }
 
 // configureEtcd gives etcd certificates and the same retention. It has neither encryption nor scrubs.
 func (d *deployment) configureEtcd(s *system) (err error) {
-	command := s.command
-	s.command = func(p place) []string {
-		return append([]string{"env", etcdRetentionVariable + "=" + enduranceRetention}, command(p)...)
-	}
-	d.identity, err = newIdentity(d.dir)
+	*s = s.withVariable(etcdRetentionVariable, enduranceRetention)
+	d.identity, err = launch.NewTLS(d.dir)
 	return err
 }
 
@@ -118,7 +109,7 @@ func (d *deployment) configureEtcd(s *system) (err error) {
 func (d *deployment) addUsers(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	c, err := d.connect(ctx, "", d.members[0])
+	c, err := d.connect(ctx, "", d.Members[0])
 	if err != nil {
 		return err
 	}
@@ -136,14 +127,10 @@ func (d *deployment) addUsers(ctx context.Context) error {
 }
 
 // connect returns a client of some members that logs in as user. If user is empty, the certificate names the user.
-func (d *deployment) connect(ctx context.Context, user string, members ...*server) (*clientv3.Client, error) {
-	config := clientv3.Config{Context: ctx, Logger: zap.NewNop(), TLS: d.identity.client, Username: user,
-		Password:    user,
-		DialTimeout: time.Minute, DialKeepAliveTime: 10 * time.Second, DialKeepAliveTimeout: 5 * time.Second,
-		DialOptions: []grpc.DialOption{grpc.WithContextDialer(d.network.dial)}}
-	for _, v := range members {
-		config.Endpoints = append(config.Endpoints, v.url())
-	}
+func (d *deployment) connect(ctx context.Context, user string, members ...*launch.Member) (*clientv3.Client, error) {
+	config := d.ClientConfig(members...)
+	config.Context, config.Username, config.Password = ctx, user, user
+	config.DialTimeout, config.DialKeepAliveTime, config.DialKeepAliveTimeout = time.Minute, 10*time.Second, 5*time.Second
 	return clientv3.New(config)
 }
 
@@ -152,6 +139,6 @@ func (d *deployment) backUp() error {
 	if d.binary == "" {
 		return nil
 	}
-	return d.network.run(d.binary, "backup", d.path("backups"), "--full-every=3m", "--keep=2", "--command-timeout=2m",
-		"--endpoints", d.members[0].url(), "--secret-file", d.path("secret"), "--encryption-key", d.path("key"))
+	return d.Network.Run(d.binary, "backup", d.path("backups"), "--full-every=3m", "--keep=2", "--command-timeout=2m",
+		"--endpoints", d.Members[0].ClientURL(), "--secret-file", d.path("secret"), "--encryption-key", d.path("key"))
 }

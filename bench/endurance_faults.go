@@ -8,6 +8,8 @@ import (
 	"slices"
 	"syscall"
 	"time"
+
+	"holdfast/internal/testkit/launch"
 )
 
 const (
@@ -21,14 +23,14 @@ const (
 	killedMember = clusterSize - 1
 )
 
-// enduranceFaults are the names of those rows fault-* that happen. They affect the first two members.
-var enduranceFaults = []string{
+// enduranceFaults affect the first two members.
+var enduranceFaults = faultsNamed(
 	"leader-log", "follower-log", "slow-syncs", "leader-cut", "follower-cut", "leader-no-send", "one-link", "paused",
-}
+)
 
 // operate causes the faults, takes the backups, and restarts all members. It returns at the end of the run.
 func (d *deployment) operate(ctx context.Context, r *enduranceRun, random *rand.Rand) error {
-	choice := slices.DeleteFunc(faults(), func(f fault) bool { return !slices.Contains(enduranceFaults, f.name) })
+	choice := slices.Clone(enduranceFaults)
 	random.Shuffle(len(choice), func(i, j int) { choice[i], choice[j] = choice[j], choice[i] })
 	// A fault interrupts the writes. That hides a store that frees space only at rest, so the first third has none.
 	first := r.lasting / 3
@@ -41,10 +43,10 @@ func (d *deployment) operate(ctx context.Context, r *enduranceRun, random *rand.
 		var err error
 		switch f := choice[round%len(choice)]; round % 3 {
 		case 0:
-			r.note(f.label)
+			r.note(f.Label)
 			err = d.suffer(ctx, f)
 		case 1:
-			r.note("a follower is killed, and " + f.label)
+			r.note("a follower is killed, and " + f.Label)
 			err = d.restart(ctx, killedMember, syscall.SIGKILL, func() error { return d.suffer(ctx, f) })
 		case 2:
 			r.note("the leader is killed, and stays away")
@@ -63,7 +65,7 @@ func (d *deployment) operate(ctx context.Context, r *enduranceRun, random *rand.
 		return err
 	}
 	r.note("rolling restart")
-	for i := range slices.Backward(d.members) {
+	for i := range slices.Backward(d.Members) {
 		if err := d.restart(ctx, i, syscall.SIGTERM, ctx.Err); err != nil {
 			return err
 		}
@@ -72,46 +74,47 @@ func (d *deployment) operate(ctx context.Context, r *enduranceRun, random *rand.
 }
 
 // suffer lets a fault last for outageTime.
-func (d *deployment) suffer(ctx context.Context, f fault) error {
-	if err := f.begin(d.cluster); err != nil {
+func (d *deployment) suffer(ctx context.Context, f launch.Fault) error {
+	outage, err := f.Begin(ctx, d.Cluster)
+	if err != nil {
 		return err
 	}
-	return errors.Join(waitFor(ctx, outageTime), d.heal())
+	return errors.Join(waitFor(ctx, outageTime), outage.Heal())
 }
 
 // restart stops a member, calls meanwhile, starts the member, and waits until it serves.
 func (d *deployment) restart(ctx context.Context, member int, signal syscall.Signal, meanwhile func() error) error {
-	v := d.members[member]
+	v := d.Members[member]
 	d.mu.Lock()
 	d.mu.stopped[member] = true
 	d.mu.Unlock()
-	if err := errors.Join(v.stop(signal), meanwhile()); err != nil {
+	if err := errors.Join(v.Stop(signal), meanwhile()); err != nil {
 		return err
 	}
 	d.mu.Lock()
-	err := v.exec()
+	err := v.Start()
 	d.mu.stopped[member] = err != nil
 	d.mu.Unlock()
 	if err == nil {
-		_, err = v.answers(ctx, nil)
+		err = v.Ready(ctx)
 	}
 	return err
 }
 
 // lead waits until all members serve, and makes one the leader.
 func (d *deployment) lead(ctx context.Context, member int) error {
-	for _, v := range d.members {
-		if _, err := v.answers(ctx, nil); err != nil {
+	for _, v := range d.Members {
+		if err := v.Ready(ctx); err != nil {
 			return err
 		}
 	}
-	client, err := d.connect(ctx, "", d.members...)
+	client, err := d.connect(ctx, "", d.Members...)
 	if err != nil {
 		return err
 	}
 	defer client.Close()
 	err = persist(ctx, func(ctx context.Context) error {
-		s, err := d.members[member].status(ctx)
+		s, err := d.Members[member].Status(ctx)
 		if err == nil && s.Leader != s.Header.MemberId {
 			// Only the leader accepts this. The client takes the members in turn, so a later attempt reaches it.
 			_, err = client.MoveLeader(ctx, s.Header.MemberId)
@@ -119,7 +122,7 @@ func (d *deployment) lead(ctx context.Context, member int) error {
 		return err
 	})
 	if err != nil {
-		return fmt.Errorf("make %s the leader: %w", d.members[member].name, err)
+		return fmt.Errorf("make %s the leader: %w", d.Members[member].Name, err)
 	}
 	return nil
 }

@@ -77,7 +77,7 @@ type enduranceLoad struct {
 }
 
 func newEnduranceLoad(ctx context.Context, d *deployment, megabytes float64, seed uint64) (*enduranceLoad, error) {
-	client, err := d.connect(ctx, "app", d.members...)
+	client, err := d.connect(ctx, "app", d.Members...)
 	if err != nil {
 		return nil, err
 	}
@@ -160,7 +160,7 @@ func (l *enduranceLoad) runWriter(ctx context.Context, p writePattern, keys *led
 func (l *enduranceLoad) visit(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	client, err := l.deployment.connect(ctx, "app", l.deployment.members...)
+	client, err := l.deployment.connect(ctx, "app", l.deployment.Members...)
 	if err != nil {
 		return err
 	}
@@ -210,7 +210,7 @@ func (l *enduranceLoad) verify(ctx context.Context) error {
 	if err := persist(ctx, func(context.Context) error { return l.visit(ctx) }); err != nil {
 		return fmt.Errorf("get the mutex: %w", err)
 	}
-	for _, v := range l.deployment.members {
+	for _, v := range l.deployment.Members {
 		client, err := l.deployment.connect(ctx, "", v)
 		if err != nil {
 			return err
@@ -218,7 +218,7 @@ func (l *enduranceLoad) verify(ctx context.Context) error {
 		defer client.Close()
 		for _, keys := range l.ledgers {
 			if err := persist(ctx, func(ctx context.Context) error { return keys.verify(ctx, client) }); err != nil {
-				return fmt.Errorf("%s: %w", v.name, err)
+				return fmt.Errorf("%s: %w", v.Name, err)
 			}
 		}
 	}

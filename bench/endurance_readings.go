@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"holdfast/bench/usage"
+	"holdfast/internal/testkit/launch"
 )
 
 const readingInterval = 2 * time.Second
@@ -61,15 +62,15 @@ func (r *enduranceRun) note(what string) {
 
 // observe takes readings until ctx ends. It fails if a member ends by itself.
 func (r *enduranceRun) observe(ctx context.Context, d *deployment, l *enduranceLoad) error {
-	dial := func(ctx context.Context, _, address string) (net.Conn, error) { return d.network.dial(ctx, address) }
+	dial := func(ctx context.Context, _, address string) (net.Conn, error) { return d.Network.Dial(ctx, address) }
 	web := &http.Client{Timeout: readingInterval,
-		Transport: &http.Transport{DialContext: dial, TLSClientConfig: d.identity.client.Clone()}}
+		Transport: &http.Transport{DialContext: dial, TLSClientConfig: d.identity.Client.Clone()}}
 	defer web.CloseIdleConnections()
 	var compacted int64
 	var compactedAt time.Duration
 	return atIntervals(ctx, readingInterval, func() (err error) {
 		// During a fault, the last known revision stays. That can only loosen the bound, and not for long.
-		switch revision, err := compactedRevision(web, d.members[0]); {
+		switch revision, err := compactedRevision(web, d.Members[0]); {
 		case revision > compacted:
 			compacted, compactedAt = revision, time.Since(r.began)
 		case time.Since(r.began)-compactedAt > 2*time.Minute:
@@ -77,9 +78,9 @@ func (r *enduranceRun) observe(ctx context.Context, d *deployment, l *enduranceL
 		}
 		now := reading{at: time.Since(r.began), served: l.served.Load(), failed: l.failed.Load()}
 		now.retained, now.written = l.retained.compact(compacted)
-		for i, v := range d.members {
+		for i, v := range d.Members {
 			if now.members[i], err = d.read(i); err != nil {
-				return fmt.Errorf("%s has ended, or cannot be measured: %w\n%s", v.name, err, v.logTail())
+				return fmt.Errorf("%s has ended, or cannot be measured: %w\n%s", v.Name, err, v.LogTail())
 			}
 		}
 		r.readings = append(r.readings, now)
@@ -88,8 +89,8 @@ func (r *enduranceRun) observe(ctx context.Context, d *deployment, l *enduranceL
 }
 
 // compactedRevision reads the compacted revision from a member's metrics.
-func compactedRevision(web *http.Client, v *server) (int64, error) {
-	response, err := web.Get(v.url() + "/metrics")
+func compactedRevision(web *http.Client, v *launch.Member) (int64, error) {
+	response, err := web.Get(v.ClientURL() + "/metrics")
 	if err != nil {
 		return 0, err
 	}
@@ -111,11 +112,11 @@ func (d *deployment) read(member int) (m memberReading, err error) {
 	if d.mu.stopped[member] {
 		return m, nil
 	}
-	v := d.members[member]
+	v := d.Members[member]
 	// A snapshot in transit is a second store, which the bound does not count. So the largest store counts alone.
-	stores, _ := filepath.Glob(filepath.Join(v.dir, "store-*")) // without a match, the size is 0
-	if !v.system.ours {
-		stores = []string{filepath.Join(v.dir, "member", "snap", "db")}
+	stores, _ := filepath.Glob(filepath.Join(v.Dir, "store-*")) // without a match, the size is 0
+	if d.binary == "" {
+		stores = []string{filepath.Join(v.Dir, "member", "snap", "db")}
 	}
 	for _, store := range stores {
 		bytes, err := usage.DiskBytes(store)
@@ -125,15 +126,15 @@ func (d *deployment) read(member int) (m memberReading, err error) {
 		m.store = max(m.store, bytes)
 	}
 	if m.store == 0 {
-		return m, fmt.Errorf("there is no store in %s", v.dir)
+		return m, fmt.Errorf("there is no store in %s", v.Dir)
 	}
-	if m.memory, err = usage.ResidentBytes(v.pid()); err != nil {
+	if m.memory, err = usage.ResidentBytes(v.Pid()); err != nil {
 		return m, err
 	}
-	if m.cpu, err = usage.CPUTime(v.pid()); err != nil {
+	if m.cpu, err = usage.CPUTime(v.Pid()); err != nil {
 		return m, err
 	}
-	descriptors, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", v.pid()))
+	descriptors, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", v.Pid()))
 	m.descriptors = len(descriptors)
 	return m, err
 }

@@ -6,11 +6,13 @@ import (
 	"fmt"
 	"maps"
 	"os"
-	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"holdfast/internal/testkit/launch"
 )
 
 // steadyRun returns a run of 30 minutes in which nothing rises, after change has been applied to each reading.
@@ -76,10 +78,10 @@ func TestEnduranceLedger(t *testing.T) {
 	}
 	s, err := etcd("etcd")
 	must(s, err)
-	v, err := start(ctx, s, filepath.Join(t.TempDir(), "data"), nil)
-	must(v, err)
-	defer v.stop(syscall.SIGKILL)
-	client, err := (&cluster{members: []*server{v}}).applicationClient()
+	c, err := launch.StartCluster(ctx, launch.Config{Server: s.Server, Size: 1, Dir: t.TempDir()})
+	must(c, err)
+	defer c.Close()
+	client, err := clientv3.New(c.ClientConfig())
 	must(client, err)
 	defer client.Close()
 
@@ -108,18 +110,16 @@ func TestEnduranceLedger(t *testing.T) {
 
 // A very short run keeps E1 through its rolling restart, and draws a chart.
 func TestEnduranceRuns(t *testing.T) {
-	n, err := newNetwork()
-	if err != nil {
+	if err := checkMachine(t.TempDir()); err != nil {
 		t.Skipf("it needs root, and ip and nft (apt install iproute2 nftables): %v", err)
 	}
-	_ = n.namespace.Close()
 	e := endurance{lasting: 5 * time.Second, megabytes: 1, dir: t.TempDir()}
-	systems, err := bothSystems(settings{binary: os.Getenv("HOLDFAST_BINARY")}, e.dir)
+	ours, err := holdfast("holdfast", os.Getenv("HOLDFAST_BINARY"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := &enduranceRun{system: systems[0].name, lasting: e.lasting}
-	if err := errors.Join(e.run(t.Context(), systems[0], r), r.judge()); err != nil || r.last().written == 0 {
+	r := &enduranceRun{system: ours.Name, lasting: e.lasting}
+	if err := errors.Join(e.run(t.Context(), ours, r), r.judge()); err != nil || r.last().written == 0 {
 		t.Fatalf("after %d bytes: %v", r.last().written, err)
 	}
 	var chart struct {

@@ -10,6 +10,8 @@ import (
 
 	"go.etcd.io/etcd/client/pkg/v3/types"
 	"go.etcd.io/etcd/server/v3/embed"
+
+	"holdfast/internal/testkit/launch"
 )
 
 // etcdCommand turns this program into an etcd server. Its arguments are the data directory, the
@@ -24,6 +26,23 @@ const etcdQuota = 64 << 30
 
 // etcdRetentionVariable names the environment variable with the period of automatic compactions, if there are any.
 const etcdRetentionVariable = "BENCH_ETCD_RETENTION"
+
+// bcryptCostVariable sets the cost of a login for the members of all systems.
+const bcryptCostVariable = "ETCD_BCRYPT_COST"
+
+// etcd returns etcd. The program must call ServeEtcdIfAsked at its start.
+func etcd(name string) (system, error) {
+	return self(name, func(m *launch.Member) []string {
+		return []string{etcdCommand, m.Dir, m.ClientURL(), m.PeerURL(), m.Name, m.InitialCluster, m.State}
+	})
+}
+
+// ServeEtcdIfAsked does not return if the arguments make this program an etcd server.
+func ServeEtcdIfAsked() {
+	if len(os.Args) > 1 && os.Args[1] == etcdCommand {
+		os.Exit(serveEtcd(os.Args[2:]))
+	}
+}
 
 func serveEtcd(args []string) int {
 	if len(args) != 6 && len(args) != 8 {

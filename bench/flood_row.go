@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc"
 
 	"holdfast/bench/stats"
+	"holdfast/internal/testkit/launch"
 )
 
 // floodResult is what a flood has done to a light client.
@@ -62,12 +63,12 @@ func (t *trial) besideFlood(ctx context.Context, f flood, members int) (r floodR
 		return r, err
 	}
 	defer os.RemoveAll(scene.dir)
-	c, err := scene.startMembers(ctx, members)
+	c, err := launch.StartCluster(ctx, scene.config(members))
 	if err != nil {
 		return r, err
 	}
-	defer c.kill()
-	light, err := c.members[0].dial()
+	defer c.Close()
+	light, err := c.Members[0].Dial()
 	if err != nil {
 		return r, err
 	}
@@ -82,11 +83,11 @@ func (t *trial) besideFlood(ctx context.Context, f flood, members int) (r floodR
 	if _, err := lightPut(ctx, light); err != nil {
 		return r, err
 	}
-	stop, err := f.start(ctx, c.members, t.scale.Careless)
+	stop, err := f.start(ctx, c.Members, t.scale.Careless)
 	if err != nil {
 		return r, err
 	}
-	r.waits, r.failure = lightPuts(ctx, c.members[0], t.scale.Careless.Lasting)
+	r.waits, r.failure = lightPuts(ctx, c.Members[0], t.scale.Careless.Lasting)
 	r.accepted = stop()
 	r.after, err = lightPut(ctx, light)
 	r.failure = cmp.Or(r.failure, err)
@@ -97,7 +98,7 @@ func (t *trial) besideFlood(ctx context.Context, f flood, members int) (r floodR
 func (s carelessScale) shrunk(full int) int { return max(1, full*min(s.Keys, scannedKeys)/scannedKeys) }
 
 // start spreads the flood over all members, as clientv3 does. stop ends it like the exit of its process.
-func (f flood) start(ctx context.Context, members []*server, s carelessScale) (stop func() int64, err error) {
+func (f flood) start(ctx context.Context, members []*launch.Member, s carelessScale) (stop func() int64, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	var conns []*grpc.ClientConn
 	var running sync.WaitGroup
@@ -111,7 +112,7 @@ func (f flood) start(ctx context.Context, members []*server, s carelessScale) (s
 		return accepted.Load()
 	}
 	for i := range s.shrunk(f.connections) * len(members) {
-		conn, err := members[i%len(members)].dial()
+		conn, err := members[i%len(members)].Dial()
 		if err != nil {
 			stop()
 			return nil, err

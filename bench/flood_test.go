@@ -17,7 +17,7 @@ func TestFloods(t *testing.T) {
 		t.Skip("by design: it needs CARELESS=full or CARELESS=short; make overload runs it")
 	}
 	dir := t.TempDir()
-	systems, err := bothSystems(settings{binary: os.Getenv("HOLDFAST_BINARY")}, dir)
+	systems, err := bothSystems(settings{binary: os.Getenv("HOLDFAST_BINARY")})
 	if err != nil {
 		t.Fatal(err)
 	}

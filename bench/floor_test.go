@@ -25,11 +25,11 @@ func TestFloorWork(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer c.kill()
+	defer c.Close()
 	var watches []pb.Watch_WatchClient
 	var clients []pb.KVClient
-	for i, v := range c.members {
-		conn, err := v.dial()
+	for i, v := range c.Members {
+		conn, err := v.Dial()
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -72,7 +72,7 @@ func TestFloorWork(t *testing.T) {
 				(len(e.PrevKv.GetValue()) == kubeobject.Pod.ValueBytes()) != (i > 0 && s != create) {
 				t.Errorf("write %d at member %d: the event is %.300v", n, i, e)
 			}
-			if log, err := os.ReadFile(filepath.Join(c.members[i].dir, "log")); err != nil || !bytes.Contains(log, logged) {
+			if log, err := os.ReadFile(filepath.Join(c.Members[i].Dir, "log")); err != nil || !bytes.Contains(log, logged) {
 				t.Errorf("write %d is not in the log of member %d: %v", n, i, err)
 			}
 		}

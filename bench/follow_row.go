@@ -13,6 +13,7 @@ import (
 
 	"holdfast/bench/stats"
 	"holdfast/bench/usage"
+	"holdfast/internal/testkit/launch"
 )
 
 const (
@@ -37,7 +38,7 @@ func follow(ctx context.Context, t *trial) ([]figure, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer source.stop(syscall.SIGKILL)
+	defer source.Kill()
 	l := overwrites(100, t.scale.paced(frontedPerSecond), keys)
 	l.perSecond = frontedPerSecond
 	if err := there.warm(ctx, source, l); err != nil {
@@ -49,18 +50,18 @@ func follow(ctx context.Context, t *trial) ([]figure, error) {
 	}
 
 	here := *t
-	here.system.command = func(p place) []string { return append(t.system.command(p), "--follow", source.url()) }
+	here.system = here.system.withFlags("--follow", source.ClientURL())
 	began := time.Now()
-	v, err := start(ctx, here.system, here.data(), nil)
+	v, err := here.startSingle(ctx)
 	if err != nil {
 		return nil, err
 	}
-	defer v.stop(syscall.SIGKILL)
-	if err := v.has(ctx, keyOf(keys-1)); err != nil {
-		return nil, fmt.Errorf("%w\n%s", err, v.logTail())
+	defer v.Kill()
+	if err := awaitKey(ctx, v, keyOf(keys-1)); err != nil {
+		return nil, fmt.Errorf("%w\n%s", err, v.LogTail())
 	}
 	copied := time.Since(began)
-	peak, err := usage.PeakBytes(v.pid())
+	peak, err := usage.PeakBytes(v.Pid())
 	if err != nil {
 		return nil, err
 	}
@@ -70,11 +71,11 @@ func follow(ctx context.Context, t *trial) ([]figure, error) {
 	}
 	lags, err := t.lags(ctx, source, v, keys)
 	if err != nil {
-		return nil, fmt.Errorf("%w\n%s", err, v.logTail())
+		return nil, fmt.Errorf("%w\n%s", err, v.LogTail())
 	}
 	held, longest, err := t.cutOver(ctx, v, l)
 	if err != nil {
-		return nil, fmt.Errorf("%w\n%s", err, v.logTail())
+		return nil, fmt.Errorf("%w\n%s", err, v.LogTail())
 	}
 	copying := figure{metric: "copy of 1,000,000 keys", unit: "s", value: copied.Seconds() * 1e6 / float64(keys)}
 	if keys < 1e6 {
@@ -89,16 +90,16 @@ func follow(ctx context.Context, t *trial) ([]figure, error) {
 		{metric: "lag p99", unit: "ms", value: stats.Milliseconds(stats.Percentile(lags, 0.99))},
 		{metric: "writes stopped", unit: "ms", value: stats.Milliseconds(held)},
 		{metric: "longest put meanwhile", unit: "ms", value: stats.Milliseconds(longest)},
-	}, v.stop(syscall.SIGTERM)
+	}, v.Stop(syscall.SIGTERM)
 }
 
 // putP99 returns the median of the p99 of some turns of a load.
-func putP99(ctx context.Context, v *server, l load) (time.Duration, error) {
+func putP99(ctx context.Context, v *launch.Member, l load) (time.Duration, error) {
 	var all []float64
 	for range sourceTurns {
 		o, err := l.run(ctx, v)
 		if err != nil {
-			return 0, fmt.Errorf("%w\n%s", err, v.logTail())
+			return 0, fmt.Errorf("%w\n%s", err, v.LogTail())
 		}
 		all = append(all, float64(stats.Percentile(o.latencies, 0.99)))
 	}
@@ -106,9 +107,9 @@ func putP99(ctx context.Context, v *server, l load) (time.Duration, error) {
 }
 
 // lags returns how long after its request at the source each change arrives at a watcher of the follower.
-func (t *trial) lags(ctx context.Context, source, follower *server, keys int) ([]time.Duration, error) {
+func (t *trial) lags(ctx context.Context, source, follower *launch.Member, keys int) ([]time.Duration, error) {
 	all := everything()
-	w, err := follower.watch(ctx, []*pb.WatchCreateRequest{{Key: all.Key, RangeEnd: all.RangeEnd}}, 1, true)
+	w, err := openWatchers(ctx, follower, []*pb.WatchCreateRequest{{Key: all.Key, RangeEnd: all.RangeEnd}}, 1, true)
 	if err != nil {
 		return nil, err
 	}
@@ -132,7 +133,7 @@ func (t *trial) lags(ctx context.Context, source, follower *server, keys int) ([
 
 // cutOver lets a follower take over from its source while clients write. It returns how long nobody
 // accepted writes, and the longest put.
-func (t *trial) cutOver(ctx context.Context, v *server, l load) (held, longest time.Duration, err error) {
+func (t *trial) cutOver(ctx context.Context, v *launch.Member, l load) (held, longest time.Duration, err error) {
 	type result struct {
 		said []byte
 		err  error
@@ -142,7 +143,7 @@ func (t *trial) cutOver(ctx context.Context, v *server, l load) (held, longest t
 		done = make(chan result, 1)
 		go func() {
 			time.Sleep(t.scale.Paced / 4) // the clients are at work
-			said, err := exec.CommandContext(ctx, t.system.command(v.place)[0], "follow", "cutover", "--force", "-w", "json", "--endpoints", v.client).CombinedOutput()
+			said, err := exec.CommandContext(ctx, t.system.Binary, "follow", "cutover", "--force", "-w", "json", "--endpoints", v.Client).CombinedOutput()
 			done <- result{said, err}
 		}()
 		return nil

@@ -12,6 +12,7 @@ import (
 
 	"holdfast/bench/kubeobject"
 	"holdfast/bench/stats"
+	"holdfast/internal/testkit/launch"
 )
 
 // kubeGets performs the consistent gets of Kubernetes 1.38. Each reads the revision of the store, and waits until the
@@ -40,7 +41,7 @@ func (g *kubeGets) run(ctx context.Context, length time.Duration) error {
 			watched, durations = len(busyTypes)+n/writesPerPod%(watchedTypes-len(busyTypes)), &g.quiet
 		}
 		due := began.Add(g.due(n))
-		sleepUntil(due)
+		launch.SleepUntil(due)
 		group.Go(func() (err error) {
 			if time.Since(began) < length {
 				err = g.get(ctx, apiserver, watched, n)

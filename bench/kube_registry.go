@@ -13,6 +13,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"holdfast/bench/kubeobject"
+	"holdfast/internal/testkit/launch"
 )
 
 // startPageKeys is the page size of an apiserver that reads all objects from a server without
@@ -21,8 +22,8 @@ const startPageKeys = 10_000
 
 // readRegistry reads all objects, like an apiserver at its start. It uses RangeStream, or pages if
 // the server does not support that. It returns the number of objects and the duration.
-func (v *server) readRegistry(ctx context.Context) (keys int, took time.Duration, err error) {
-	c, err := v.connect(false)
+func readRegistry(ctx context.Context, v *launch.Member) (keys int, took time.Duration, err error) {
+	c, err := connect(v, false)
 	if err != nil {
 		return 0, 0, err
 	}
@@ -45,7 +46,7 @@ func (v *server) readRegistry(ctx context.Context) (keys int, took time.Duration
 	}
 	keys, count := int(t.elements.Load()), int(t.numbers[rangeCount])
 	if status.Code(err) == codes.Unimplemented {
-		keys, count, err = c.readPages(ctx, request)
+		keys, count, err = readPages(ctx, c, request)
 	}
 	if err == nil && keys != count {
 		err = fmt.Errorf("%d keys came, and the server says that there are %d", keys, count)
@@ -55,7 +56,7 @@ func (v *server) readRegistry(ctx context.Context) (keys int, took time.Duration
 
 // readPages reads a range in pages at one revision. It returns the number of keys, and the count in
 // the first page.
-func (c *connection) readPages(ctx context.Context, request *pb.RangeRequest) (keys, count int, err error) {
+func readPages(ctx context.Context, c *connection, request *pb.RangeRequest) (keys, count int, err error) {
 	request.Limit = startPageKeys
 	for {
 		a, err := api{conn: c}.list(ctx, request)
@@ -75,8 +76,8 @@ func (c *connection) readPages(ctx context.Context, request *pb.RangeRequest) (k
 
 // fillRegistry creates the objects of a cluster and returns their revisions. The result has space
 // for pods that are created during length.
-func (v *server) fillRegistry(
-	ctx context.Context, z kubeSize, length time.Duration,
+func fillRegistry(
+	ctx context.Context, v *launch.Member, z kubeSize, length time.Duration,
 ) (revisions [kubeobject.Kinds][]int64, err error) {
 	coming := schedule{z.churn}.before(length) + 1
 	revisions[kubeobject.Lease], revisions[kubeobject.Node], revisions[kubeobject.Pod] = make([]int64,

@@ -14,6 +14,7 @@ import (
 	"holdfast/bench/kubeobject"
 	"holdfast/bench/stats"
 	"holdfast/bench/usage"
+	"holdfast/internal/testkit/launch"
 )
 
 // kubeGroup is the name of the group of rows with a Kubernetes control plane, and the prefix of
@@ -94,30 +95,30 @@ func kubernetes(z kubeSize, own shape) func(context.Context, *trial) ([]figure, 
 		if err != nil {
 			return nil, err
 		}
-		defer c.kill()
-		v, z := c.members[0], z.at(t.scale)
+		defer c.Close()
+		v, z := c.Members[0], z.at(t.scale)
 		z.encrypted, z.release = own.encrypted || t.shape.encrypted, cmp.Or(t.shape.release, own.release)
 		began := time.Now()
 		loading, cancel := context.WithTimeout(ctx, takeInTimeout)
 		defer cancel()
-		revisions, err := v.fillRegistry(loading, z, t.scale.Cluster)
+		revisions, err := fillRegistry(loading, v, z, t.scale.Cluster)
 		filled := figure{metric: loadMetric, unit: "s", value: time.Since(began).Seconds()}
 		if err != nil {
 			err = fmt.Errorf("create the objects of %d nodes: %w", z.nodes, err)
 		}
 		var figures []figure
 		if err == nil {
-			err = c.level(loading)
+			err = c.Level(loading)
 		}
 		if err == nil {
 			figures, err = t.controlPlane(ctx, c, z, revisions)
 		}
 		if err != nil && !t.system.ours && !t.system.floor && ctx.Err() == nil {
-			filled.open = fmt.Sprintf("%s failed: %v", t.system.name, err)
+			filled.open = fmt.Sprintf("%s failed: %v", t.system.Name, err)
 			return []figure{filled}, nil
 		}
 		if err != nil {
-			return nil, fmt.Errorf("%w\n%s", err, v.logTail())
+			return nil, fmt.Errorf("%w\n%s", err, v.LogTail())
 		}
 		return append(figures, filled), nil
 	}
@@ -126,10 +127,10 @@ func kubernetes(z kubeSize, own shape) func(context.Context, *trial) ([]figure, 
 // controlPlane runs all apiservers with a cluster that has their objects, and then starts another
 // one.
 func (t *trial) controlPlane(
-	ctx context.Context, c *cluster, z kubeSize, revisions [kubeobject.Kinds][]int64,
+	ctx context.Context, c *launch.Cluster, z kubeSize, revisions [kubeobject.Kinds][]int64,
 ) ([]figure, error) {
-	v := c.members[0] // the leader; memory, disk and the read of everything are its own
-	head, err := v.revision(ctx)
+	v := c.Members[0] // the leader; memory, disk and the read of everything are its own
+	head, err := currentRevision(ctx, v)
 	if err != nil {
 		return nil, err
 	}
@@ -148,18 +149,18 @@ func (t *trial) controlPlane(
 	var gets *kubeGets
 	if z.throughCache() {
 		p.caches = watches
-		gets = &kubeGets{schedule: p.flows[kubeobject.Pod].schedule, members: len(c.members),
+		gets = &kubeGets{schedule: p.flows[kubeobject.Pod].schedule, members: len(c.Members),
 			conns: p.connections[kubeobject.Pod], watches: watches}
 	}
 	// The remaining work for the objects and connections does not count.
-	before, err := usage.SettleAll(ctx, c.pids(), t.scale.Settle)
+	before, err := usage.SettleAll(ctx, c.Pids(), t.scale.Settle)
 	if err != nil {
 		return nil, err
 	}
-	if err := usage.ResetPeak(v.pid()); err != nil {
+	if err := usage.ResetPeak(v.Pid()); err != nil {
 		return nil, err
 	}
-	profiled := t.profiledFor(ctx, t.scale.Cluster, c.members)
+	profiled := t.profiledFor(ctx, t.scale.Cluster, c.Members)
 	generator, err := t.work(working, v, p, gets, watches)
 	if err != nil {
 		return nil, err
@@ -167,7 +168,7 @@ func (t *trial) controlPlane(
 	if err := profiled(); err != nil {
 		return nil, err
 	}
-	after, err := usage.SettleAll(ctx, c.pids(), t.scale.Settle)
+	after, err := usage.SettleAll(ctx, c.Pids(), t.scale.Settle)
 	if err != nil {
 		return nil, err
 	}
@@ -186,14 +187,14 @@ func (t *trial) controlPlane(
 	if t.system.floor {
 		return figures, nil // it has no objects
 	}
-	stored, err := v.holds()
+	stored, err := footprint(v)
 	if err != nil {
 		return nil, err
 	}
 	starting := *t
 	starting.row += "-read"
-	profiled = starting.profiled(ctx, []*server{v})
-	keys, reading, err := v.readRegistry(ctx)
+	profiled = starting.profiled(ctx, []*launch.Member{v})
+	keys, reading, err := readRegistry(ctx, v)
 	if err != nil {
 		return nil, fmt.Errorf("read everything: %w", err)
 	}
@@ -203,7 +204,7 @@ func (t *trial) controlPlane(
 	if least := 2*z.nodes + z.pods + p.grown(); keys < least {
 		return nil, fmt.Errorf("an apiserver that starts finds %d objects, and there are at least %d", keys, least)
 	}
-	peak, err := usage.PeakBytes(v.pid())
+	peak, err := usage.PeakBytes(v.Pid())
 	if err != nil {
 		return nil, err
 	}
@@ -216,8 +217,8 @@ func (t *trial) controlPlane(
 
 // work lets the apiservers write, get, watch and compact, and checks that no event is lost. gets may be nil.
 // It returns the average number of cores that the generator has used.
-func (t *trial) work(ctx context.Context, v *server, p *kubeWriter, gets *kubeGets, watches *kubeWatches) (cores float64, err error) {
-	conn, err := v.dial()
+func (t *trial) work(ctx context.Context, v *launch.Member, p *kubeWriter, gets *kubeGets, watches *kubeWatches) (cores float64, err error) {
+	conn, err := v.Dial()
 	if err != nil {
 		return 0, err
 	}
@@ -262,13 +263,13 @@ func (t *trial) work(ctx context.Context, v *server, p *kubeWriter, gets *kubeGe
 	return (after - before).Seconds() / took.Seconds(), watches.complete(ctx, p.flows)
 }
 
-// holds returns the memory and disk space of a server.
-func (v *server) holds() ([]figure, error) {
-	resident, err := usage.ResidentBytes(v.pid())
+// footprint returns the memory and disk space of a server.
+func footprint(v *launch.Member) ([]figure, error) {
+	resident, err := usage.ResidentBytes(v.Pid())
 	if err != nil {
 		return nil, err
 	}
-	disk, err := usage.DiskBytes(v.dir)
+	disk, err := usage.DiskBytes(v.Dir)
 	return []figure{
 		{metric: "memory", unit: "MiB", value: float64(resident) / (1 << 20)},
 		{metric: "on disk", unit: "MiB", value: float64(disk) / (1 << 20)},

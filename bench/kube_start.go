@@ -8,6 +8,7 @@ import (
 
 	"holdfast/bench/stats"
 	"holdfast/bench/usage"
+	"holdfast/internal/testkit/launch"
 )
 
 // starts is the number of sequential starts. It reduces the influence of variations of a few
@@ -22,36 +23,36 @@ func apiserverStarts(z kubeSize) func(context.Context, *trial) ([]figure, error)
 		if err != nil {
 			return nil, err
 		}
-		defer c.kill()
-		v, z := c.members[0], z.at(t.scale)
+		defer c.Close()
+		v, z := c.Members[0], z.at(t.scale)
 		z.encrypted = t.shape.encrypted
-		if _, err := v.fillRegistry(ctx, z, 0); err != nil {
-			return nil, fmt.Errorf("create the objects of %d nodes: %w\n%s", z.nodes, err, v.logTail())
+		if _, err := fillRegistry(ctx, v, z, 0); err != nil {
+			return nil, fmt.Errorf("create the objects of %d nodes: %w\n%s", z.nodes, err, v.LogTail())
 		}
-		before, err := usage.SettleAll(ctx, c.pids(), t.scale.Settle)
+		before, err := usage.SettleAll(ctx, c.Pids(), t.scale.Settle)
 		if err != nil {
 			return nil, err
 		}
-		if err := usage.ResetPeak(v.pid()); err != nil {
+		if err := usage.ResetPeak(v.Pid()); err != nil {
 			return nil, err
 		}
-		profiled := t.profiled(ctx, []*server{v})
+		profiled := t.profiled(ctx, []*launch.Member{v})
 		var took []time.Duration
 		for range starts {
-			keys, reading, err := v.readRegistry(ctx)
+			keys, reading, err := readRegistry(ctx, v)
 			if err != nil {
-				return nil, fmt.Errorf("read everything: %w\n%s", err, v.logTail())
+				return nil, fmt.Errorf("read everything: %w\n%s", err, v.LogTail())
 			}
 			if least := 2*z.nodes + z.pods; keys < least {
 				return nil, fmt.Errorf("an apiserver that starts finds %d objects, and there are at least %d", keys, least)
 			}
 			took = append(took, reading)
 		}
-		after, err := usage.CPUTime(v.pid())
+		after, err := usage.CPUTime(v.Pid())
 		if err != nil {
 			return nil, err
 		}
-		peak, err := usage.PeakBytes(v.pid())
+		peak, err := usage.PeakBytes(v.Pid())
 		if err != nil {
 			return nil, err
 		}

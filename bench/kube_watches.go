@@ -14,6 +14,7 @@ import (
 
 	"holdfast/bench/kubeobject"
 	"holdfast/bench/stats"
+	"holdfast/internal/testkit/launch"
 )
 
 const (
@@ -59,11 +60,11 @@ type kubeWatch struct {
 
 // newKubeWatches opens all watches at a revision and waits until they are open. It calls failed if
 // a watch ends.
-func newKubeWatches(ctx context.Context, c *cluster, from int64, prevKV bool, failed func(error)) (*kubeWatches, error) {
+func newKubeWatches(ctx context.Context, c *launch.Cluster, from int64, prevKV bool, failed func(error)) (*kubeWatches, error) {
 	all := &kubeWatches{prevKV: prevKV}
 	for i := range apiservers {
 		for _, prefix := range watchedPrefixes {
-			w, err := all.open(c.memberOf(i), prefix, from, failed)
+			w, err := all.open(memberOf(c, i), prefix, from, failed)
 			if err != nil {
 				all.close()
 				return nil, fmt.Errorf("watch %s: %w", prefix, err)
@@ -84,7 +85,7 @@ func newKubeWatches(ctx context.Context, c *cluster, from int64, prevKV bool, fa
 	return all, nil
 }
 
-func (all *kubeWatches) open(v *server, prefix string, from int64, failed func(error)) (*kubeWatch, error) {
+func (all *kubeWatches) open(v *launch.Member, prefix string, from int64, failed func(error)) (*kubeWatch, error) {
 	request, err := proto.Marshal(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{
 		Key: []byte(prefix), RangeEnd: []byte(kubeobject.EndOf(prefix)), StartRevision: from,
 		PrevKv: all.prevKV, ProgressNotify: true}}})
@@ -111,7 +112,7 @@ func (all *kubeWatches) open(v *server, prefix string, from int64, failed func(e
 		events = w.elements.Load()
 		return nil
 	}
-	if w.conn, err = v.connect(false); err != nil {
+	if w.conn, err = connect(v, false); err != nil {
 		return nil, err
 	}
 	w.stream, err = w.conn.open("/etcdserverpb.Watch/Watch", request, true, &w.fieldCounter, func(err error) {

@@ -12,6 +12,7 @@ import (
 
 	"holdfast/bench/kubeobject"
 	"holdfast/bench/stats"
+	"holdfast/internal/testkit/launch"
 )
 
 // apiservers is the number of apiservers that write and watch.
@@ -103,7 +104,7 @@ type kubeWrite struct {
 func (p *kubeWriter) run(ctx context.Context, length time.Duration, hook func()) error {
 	p.began, p.length = time.Now(), length
 	for at := time.Duration(0); at < length; {
-		sleepUntil(p.began.Add(at))
+		launch.SleepUntil(p.began.Add(at))
 		now := time.Since(p.began)
 		if err := p.proceed(ctx, now); err != nil {
 			return err
@@ -155,7 +156,7 @@ func (p *kubeWriter) drain(ctx context.Context) error {
 		waiting += f.waiting
 	}
 	for waiting > 0 {
-		sleepUntil(time.Now().Add(tick))
+		launch.SleepUntil(time.Now().Add(tick))
 		now := time.Since(p.began)
 		if err := p.proceed(ctx, now); err != nil {
 			return err
@@ -378,7 +379,7 @@ func (p *kubeWriter) close() {
 
 // newKubeWriter connects all apiservers to a cluster whose objects have these revisions.
 func (t *trial) newKubeWriter(
-	ctx context.Context, c *cluster, z kubeSize, revisions [kubeobject.Kinds][]int64,
+	ctx context.Context, c *launch.Cluster, z kubeSize, revisions [kubeobject.Kinds][]int64,
 ) (p *kubeWriter, err error) {
 	p = &kubeWriter{encrypted: z.encrypted, noConflicts: t.system.floor, revisions: revisions, renewed: make([]time.Duration, z.nodes)}
 	inTurn := func(n int) (step, int) { return update, n % z.nodes }
@@ -390,7 +391,7 @@ func (t *trial) newKubeWriter(
 	}
 	for k := range p.connections {
 		for i := range p.connections[k] {
-			if p.connections[k][i], err = c.memberOf(i).connect(false); err != nil {
+			if p.connections[k][i], err = connect(memberOf(c, i), false); err != nil {
 				p.close()
 				return nil, err
 			}
@@ -403,4 +404,9 @@ func (t *trial) newKubeWriter(
 		return nil, err
 	}
 	return p, nil
+}
+
+// memberOf returns the member that an apiserver uses.
+func memberOf(c *launch.Cluster, apiserver int) *launch.Member {
+	return c.Members[apiserver%len(c.Members)]
 }

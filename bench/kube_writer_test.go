@@ -17,6 +17,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"holdfast/bench/kubeobject"
+	"holdfast/internal/testkit/launch"
 )
 
 // A registry is a server that knows the revisions of objects, and nothing of RangeStream.
@@ -35,7 +36,7 @@ type registry struct {
 	}
 }
 
-func startRegistry(t *testing.T) (*registry, *server) {
+func startRegistry(t *testing.T) (*registry, *launch.Member) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -48,7 +49,7 @@ func startRegistry(t *testing.T) (*registry, *server) {
 	pb.RegisterLeaseServer(s, r)
 	go s.Serve(l)
 	t.Cleanup(s.Stop)
-	return r, &server{place: place{client: l.Addr().String()}}
+	return r, &launch.Member{Client: l.Addr().String()}
 }
 
 func (r *registry) LeaseGrant(_ context.Context, q *pb.LeaseGrantRequest) (*pb.LeaseGrantResponse, error) {
@@ -116,13 +117,13 @@ func (r *registry) Range(_ context.Context, q *pb.RangeRequest) (*pb.RangeRespon
 var smallCluster = kubeSize{nodes: 40, pods: 200, churn: 20, renewals: 200, statuses: 50, events: 100}
 
 // written fills a server and performs the writes of a length of time. begun is called when they have begun.
-func written(t *testing.T, v *server, z kubeSize, length time.Duration, begun func()) *kubeWriter {
+func written(t *testing.T, v *launch.Member, z kubeSize, length time.Duration, begun func()) *kubeWriter {
 	t.Helper()
-	revisions, err := v.fillRegistry(t.Context(), z, length)
+	revisions, err := fillRegistry(t.Context(), v, z, length)
 	if err != nil {
 		t.Fatal(err)
 	}
-	p, err := (&trial{scale: scale{Cluster: length}}).newKubeWriter(t.Context(), &cluster{members: []*server{v}}, z, revisions)
+	p, err := (&trial{scale: scale{Cluster: length}}).newKubeWriter(t.Context(), &launch.Cluster{Members: []*launch.Member{v}}, z, revisions)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -155,7 +156,7 @@ func TestKubeWriter(t *testing.T) {
 	if want := (p.updates + updatesPerConflict - 1) / updatesPerConflict; p.conflicts != want || want < 5 || p.refusals == 0 {
 		t.Errorf("%d updates met %d conflicts, want %d, and %d refusals", p.updates, p.conflicts, want, p.refusals)
 	}
-	keys, _, err := v.readRegistry(t.Context())
+	keys, _, err := readRegistry(t.Context(), v)
 	if want := 2*smallCluster.nodes + smallCluster.pods + p.grown() + smallCluster.events; err != nil || keys != want {
 		t.Errorf("there are %d objects, want %d: %v", keys, want, err)
 	}
@@ -203,7 +204,7 @@ func TestReadPages(t *testing.T) {
 	for n := range objects {
 		r.mu.objects[fmt.Sprintf("/registry/%08d", n)] = 1
 	}
-	if keys, took, err := v.readRegistry(t.Context()); keys != objects || took <= 0 || err != nil {
+	if keys, took, err := readRegistry(t.Context(), v); keys != objects || took <= 0 || err != nil {
 		t.Errorf("%d of %d objects were read in %v: %v", keys, objects, took, err)
 	}
 }

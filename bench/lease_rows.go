@@ -16,6 +16,7 @@ import (
 
 	"holdfast/bench/stats"
 	"holdfast/bench/usage"
+	"holdfast/internal/testkit/launch"
 )
 
 // longTTL is a TTL in seconds. It is longer than any row takes.
@@ -46,17 +47,17 @@ func keepAlive(ctx context.Context, t *trial) ([]figure, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer v.stop(syscall.SIGKILL)
+	defer v.Kill()
 	ids := make([]int64, t.scale.Leases)
 	if _, err := grants(200, len(ids), ids).run(ctx, v); err != nil {
-		return nil, fmt.Errorf("%w\n%s", err, v.logTail())
+		return nil, fmt.Errorf("%w\n%s", err, v.LogTail())
 	}
-	streams, closeStreams, err := v.keepAliveStreams(ctx, min(keepAliveStreams, len(ids)))
+	streams, closeStreams, err := openKeepAlives(ctx, v, min(keepAliveStreams, len(ids)))
 	if err != nil {
 		return nil, err
 	}
 	defer closeStreams()
-	before, err := usage.Settle(ctx, v.pid(), t.scale.Settle)
+	before, err := usage.Settle(ctx, v.Pid(), t.scale.Settle)
 	if err != nil {
 		return nil, err
 	}
@@ -76,9 +77,9 @@ func keepAlive(ctx context.Context, t *trial) ([]figure, error) {
 	wait.Wait()
 	wall := time.Since(began)
 	if err := errors.Join(failures...); err != nil {
-		return nil, fmt.Errorf("%w\n%s", err, v.logTail())
+		return nil, fmt.Errorf("%w\n%s", err, v.LogTail())
 	}
-	after, err := usage.Settle(ctx, v.pid(), t.scale.Settle)
+	after, err := usage.Settle(ctx, v.Pid(), t.scale.Settle)
 	if err != nil {
 		return nil, err
 	}
@@ -92,7 +93,7 @@ func keepAlive(ctx context.Context, t *trial) ([]figure, error) {
 		{metric: "rate", unit: "op/s", value: n / wall.Seconds()},
 		{metric: "latency p50", unit: "ms", value: stats.Milliseconds(stats.Percentile(all, 0.5))},
 		{metric: "latency p99", unit: "ms", value: stats.Milliseconds(stats.Percentile(all, 0.99))},
-	}, v.stop(syscall.SIGTERM)
+	}, v.Stop(syscall.SIGTERM)
 }
 
 func refresh(stream pb.Lease_LeaseKeepAliveClient, id int64) error {
@@ -106,8 +107,8 @@ func refresh(stream pb.Lease_LeaseKeepAliveClient, id int64) error {
 	return err
 }
 
-// keepAliveStreams opens streams, with clientsPerConnection on each connection.
-func (v *server) keepAliveStreams(ctx context.Context, number int) (streams []pb.Lease_LeaseKeepAliveClient, closeAll func(), err error) {
+// openKeepAlives opens streams, with clientsPerConnection on each connection.
+func openKeepAlives(ctx context.Context, v *launch.Member, number int) (streams []pb.Lease_LeaseKeepAliveClient, closeAll func(), err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	var connections []*grpc.ClientConn
 	closeAll = func() {
@@ -118,7 +119,7 @@ func (v *server) keepAliveStreams(ctx context.Context, number int) (streams []pb
 	}
 	for i := range number {
 		if i%clientsPerConnection == 0 {
-			conn, err := v.dial()
+			conn, err := v.Dial()
 			if err != nil {
 				closeAll()
 				return nil, nil, err
@@ -144,8 +145,8 @@ func expiry(ctx context.Context, t *trial) ([]figure, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer v.stop(syscall.SIGKILL)
-	if _, err := usage.Settle(ctx, v.pid(), t.scale.Settle); err != nil {
+	defer v.Kill()
+	if _, err := usage.Settle(ctx, v.Pid(), t.scale.Settle); err != nil {
 		return nil, err
 	}
 	end := time.Now().Add(t.scale.Horizon)
@@ -163,27 +164,27 @@ func expiry(ctx context.Context, t *trial) ([]figure, error) {
 		return err
 	}}
 	if _, err := granting.run(ctx, v); err != nil {
-		return nil, fmt.Errorf("%w\n%s", err, v.logTail())
+		return nil, fmt.Errorf("%w\n%s", err, v.LogTail())
 	}
 	select {
 	case <-time.After(time.Until(end) - time.Second/2):
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	before, err := usage.CPUTime(v.pid())
+	before, err := usage.CPUTime(v.Pid())
 	if err != nil {
 		return nil, err
 	}
-	writing := v.beside(ctx, load{clients: 1, do: func(ctx context.Context, kv api, r *rand.Rand, n int) error {
+	writing := runBeside(ctx, v, load{clients: 1, do: func(ctx context.Context, kv api, r *rand.Rand, n int) error {
 		_, err := kv.Put(ctx, &pb.PutRequest{Key: keyOf(n % 1000), Value: value(r)})
 		return err
 	}})
-	gone, failure := v.untilGone(ctx, end)
+	gone, failure := untilGone(ctx, v, end)
 	written, err := writing()
 	if err = errors.Join(failure, err); err != nil {
-		return nil, fmt.Errorf("%w\n%s", err, v.logTail())
+		return nil, fmt.Errorf("%w\n%s", err, v.LogTail())
 	}
-	after, err := usage.Settle(ctx, v.pid(), t.scale.Settle)
+	after, err := usage.Settle(ctx, v.Pid(), t.scale.Settle)
 	if err != nil {
 		return nil, err
 	}
@@ -193,12 +194,12 @@ func expiry(ctx context.Context, t *trial) ([]figure, error) {
 		{metric: "until all are gone", unit: "s", value: gone.Seconds()},
 		{metric: "cpu/operation", unit: "µs",
 			value: stats.Microseconds(after-before) / float64(t.scale.Leases+len(written.latencies))},
-	}, v.stop(syscall.SIGTERM)
+	}, v.Stop(syscall.SIGTERM)
 }
 
 // untilGone waits until there are no leased keys, and returns the time since the end of the leases.
-func (v *server) untilGone(ctx context.Context, end time.Time) (time.Duration, error) {
-	conn, err := v.dial()
+func untilGone(ctx context.Context, v *launch.Member, end time.Time) (time.Duration, error) {
+	conn, err := v.Dial()
 	if err != nil {
 		return 0, err
 	}

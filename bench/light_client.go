@@ -15,6 +15,8 @@ import (
 	"google.golang.org/grpc"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"holdfast/internal/testkit/launch"
 )
 
 // A light client begins a put at every lightStep, whether or not the last one is answered.
@@ -28,13 +30,13 @@ const lightCommand = "light-client"
 
 // lightPuts runs a light client, and returns the latencies of its puts and the first error. The client has a process of
 // its own. In that of the flood, it would mostly wait for Go's scheduler, behind thousands of goroutines.
-func lightPuts(ctx context.Context, v *server, lasting time.Duration) (waits []time.Duration, err error) {
+func lightPuts(ctx context.Context, v *launch.Member, lasting time.Duration) (waits []time.Duration, err error) {
 	self, err := os.Executable()
 	if err != nil {
 		return nil, err
 	}
 	var message bytes.Buffer
-	client := exec.CommandContext(ctx, self, lightCommand, v.client, lasting.String())
+	client := exec.CommandContext(ctx, self, lightCommand, v.Client, lasting.String())
 	client.Stderr = &message
 	out, err := client.Output()
 	if err != nil {
@@ -53,9 +55,9 @@ func runLightClient(args []string) error {
 	if err != nil {
 		return err
 	}
-	var v server
-	v.client = args[0]
-	conn, err := v.dial()
+	var v launch.Member
+	v.Client = args[0]
+	conn, err := v.Dial()
 	if err != nil {
 		return err
 	}

@@ -11,6 +11,7 @@ import (
 
 	"holdfast/bench/stats"
 	"holdfast/bench/usage"
+	"holdfast/internal/testkit/launch"
 )
 
 // The numbers of concurrent lists for which memory is measured.
@@ -26,33 +27,33 @@ func list(ctx context.Context, t *trial) ([]figure, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer v.stop(syscall.SIGKILL)
+	defer v.Kill()
 	// Fill the caches before the first measurement.
 	if _, err := lists(4, 8, t.scale.List).run(ctx, v); err != nil {
-		return nil, fmt.Errorf("%w\n%s", err, v.logTail())
+		return nil, fmt.Errorf("%w\n%s", err, v.LogTail())
 	}
-	if _, err := usage.Settle(ctx, v.pid(), t.scale.Settle); err != nil {
+	if _, err := usage.Settle(ctx, v.Pid(), t.scale.Settle); err != nil {
 		return nil, err
 	}
-	before, err := usage.ResidentBytes(v.pid())
+	before, err := usage.ResidentBytes(v.Pid())
 	if err != nil {
 		return nil, err
 	}
 	var growth [2]float64
 	for i, clients := range []int{someLists, manyLists} {
-		if err := usage.ResetPeak(v.pid()); err != nil {
+		if err := usage.ResetPeak(v.Pid()); err != nil {
 			return nil, err
 		}
 		if _, err := lists(clients, clients, t.scale.List).run(ctx, v); err != nil {
-			return nil, fmt.Errorf("%w\n%s", err, v.logTail())
+			return nil, fmt.Errorf("%w\n%s", err, v.LogTail())
 		}
-		peak, err := usage.PeakBytes(v.pid())
+		peak, err := usage.PeakBytes(v.Pid())
 		if err != nil {
 			return nil, err
 		}
 		growth[i] = float64(peak-before) / (1 << 20)
 	}
-	if _, err := usage.Settle(ctx, v.pid(), t.scale.Settle); err != nil {
+	if _, err := usage.Settle(ctx, v.Pid(), t.scale.Settle); err != nil {
 		return nil, err
 	}
 	c, err := t.cost(ctx, v, lists(4, t.scale.Lists, t.scale.List))
@@ -65,22 +66,22 @@ func list(ctx context.Context, t *trial) ([]figure, error) {
 		{metric: "latency p50", unit: "ms", value: stats.Milliseconds(stats.Percentile(c.latencies, 0.5))},
 		{metric: fmt.Sprintf("memory/list, %d at once", someLists), unit: "MiB", value: growth[0] / someLists},
 		{metric: fmt.Sprintf("memory, %d at once", manyLists), unit: "MiB", value: growth[1]},
-	}, v.stop(syscall.SIGTERM)
+	}, v.Stop(syscall.SIGTERM)
 }
 
 // countTimes is the number of measurements in the row count.
 const countTimes = 7
 
 // count measures the time to count all keys, and to read the first page of them. It uses a new
-// revision each time, so that the server cannot use an earlier result.
+// currentRevision each time, so that the server cannot use an earlier result.
 func count(ctx context.Context, t *trial) ([]figure, error) {
 	keys := t.scale.keys()
 	v, err := t.filled(ctx, keys)
 	if err != nil {
 		return nil, err
 	}
-	defer v.stop(syscall.SIGKILL)
-	if _, err := usage.Settle(ctx, v.pid(), t.scale.Settle); err != nil {
+	defer v.Kill()
+	if _, err := usage.Settle(ctx, v.Pid(), t.scale.Settle); err != nil {
 		return nil, err
 	}
 	counted, first := everything(), everything()
@@ -112,7 +113,7 @@ func count(ctx context.Context, t *trial) ([]figure, error) {
 		{metric: "count_only", unit: "ms", value: stats.Milliseconds(stats.Percentile(took[0], 0.5))},
 		{metric: "first page", unit: "ms", value: stats.Milliseconds(stats.Percentile(took[1], 0.5))},
 		{metric: "cpu/answer", unit: "µs", value: c.perOperation / 2},
-	}, v.stop(syscall.SIGTERM)
+	}, v.Stop(syscall.SIGTERM)
 }
 
 // pageKeys is the page size of Kubernetes.
@@ -126,11 +127,11 @@ func pages(ctx context.Context, t *trial) ([]figure, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer v.stop(syscall.SIGKILL)
-	if _, err := usage.Settle(ctx, v.pid(), t.scale.Settle); err != nil {
+	defer v.Kill()
+	if _, err := usage.Settle(ctx, v.Pid(), t.scale.Settle); err != nil {
 		return nil, err
 	}
-	head, err := v.revision(ctx)
+	head, err := currentRevision(ctx, v)
 	if err != nil {
 		return nil, err
 	}
@@ -155,12 +156,12 @@ func pages(ctx context.Context, t *trial) ([]figure, error) {
 	return []figure{
 		{metric: "all pages", unit: "s", value: c.wall.Seconds()},
 		{metric: "cpu", unit: "s", value: c.perOperation / 1e6},
-	}, v.stop(syscall.SIGTERM)
+	}, v.Stop(syscall.SIGTERM)
 }
 
-// revision returns the current revision.
-func (v *server) revision(ctx context.Context) (int64, error) {
-	s, err := v.status(ctx)
+// currentRevision returns the current revision.
+func currentRevision(ctx context.Context, v *launch.Member) (int64, error) {
+	s, err := v.Status(ctx)
 	if err != nil {
 		return 0, err
 	}
@@ -176,9 +177,9 @@ func versions(ctx context.Context, t *trial) ([]figure, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer v.stop(syscall.SIGKILL)
+	defer v.Kill()
 	l := lists(4, t.scale.Lists, t.scale.List)
-	if _, err := usage.Settle(ctx, v.pid(), t.scale.Settle); err != nil {
+	if _, err := usage.Settle(ctx, v.Pid(), t.scale.Settle); err != nil {
 		return nil, err
 	}
 	fresh, err := t.cost(ctx, v, l)
@@ -187,17 +188,17 @@ func versions(ctx context.Context, t *trial) ([]figure, error) {
 	}
 	for range keyVersions - 1 {
 		if _, err := fillUp(t.scale.List).run(ctx, v); err != nil {
-			return nil, fmt.Errorf("%w\n%s", err, v.logTail())
+			return nil, fmt.Errorf("%w\n%s", err, v.LogTail())
 		}
 	}
-	if _, err := usage.Settle(ctx, v.pid(), t.scale.Settle); err != nil {
+	if _, err := usage.Settle(ctx, v.Pid(), t.scale.Settle); err != nil {
 		return nil, err
 	}
 	old, err := t.cost(ctx, v, l)
 	if err != nil {
 		return nil, err
 	}
-	if _, err := v.compact(ctx); err != nil {
+	if _, err := compact(ctx, v); err != nil {
 		return nil, err
 	}
 	after, err := t.cost(ctx, v, l)
@@ -209,7 +210,7 @@ func versions(ctx context.Context, t *trial) ([]figure, error) {
 		{metric: fmt.Sprintf("cpu/list, %d versions", keyVersions), unit: "µs", value: old.perOperation},
 		{metric: "cpu/list, compacted", unit: "µs", value: after.perOperation},
 		{metric: "compacted against one", unit: "x", value: after.perOperation / fresh.perOperation},
-	}, v.stop(syscall.SIGTERM)
+	}, v.Stop(syscall.SIGTERM)
 }
 
 // listedPutsPerSecond is the rate of the puts during lists.
@@ -221,13 +222,13 @@ func putsBesideLists(ctx context.Context, t *trial) ([]figure, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer v.stop(syscall.SIGKILL)
+	defer v.Kill()
 	// Let the generator allocate its memory for the answers before the measurement. Otherwise, only
 	// the system that runs first would be affected.
 	if _, err := lists(someLists, 4*someLists, t.scale.List).run(ctx, v); err != nil {
-		return nil, fmt.Errorf("%w\n%s", err, v.logTail())
+		return nil, fmt.Errorf("%w\n%s", err, v.LogTail())
 	}
-	listed := v.beside(ctx, lists(someLists, 0, t.scale.List))
+	listed := runBeside(ctx, v, lists(someLists, 0, t.scale.List))
 	l := overwrites(200, t.scale.paced(listedPutsPerSecond), t.scale.List)
 	l.perSecond = listedPutsPerSecond
 	written, err := l.run(ctx, v)
@@ -236,11 +237,11 @@ func putsBesideLists(ctx context.Context, t *trial) ([]figure, error) {
 		err = failure
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%w\n%s", err, v.logTail())
+		return nil, fmt.Errorf("%w\n%s", err, v.LogTail())
 	}
 	return []figure{
 		{metric: "put p50", unit: "ms", value: stats.Milliseconds(stats.Percentile(written.latencies, 0.5))},
 		{metric: "put p99", unit: "ms", value: stats.Milliseconds(stats.Percentile(written.latencies, 0.99))},
 		{metric: "lists", unit: "op/s", value: cost{outcome: o}.rate()},
-	}, v.stop(syscall.SIGTERM)
+	}, v.Stop(syscall.SIGTERM)
 }

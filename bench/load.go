@@ -11,9 +11,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"holdfast/internal/testkit/launch"
 )
 
 const (
@@ -87,12 +87,12 @@ type outcome struct {
 
 // run performs the load on one or several servers. Each has the same number of connections. The
 // first error ends the load.
-func (l load) run(ctx context.Context, servers ...*server) (outcome, error) {
+func (l load) run(ctx context.Context, servers ...*launch.Member) (outcome, error) {
 	each := clientsPerConnection * len(servers)
 	connections := make([]*connection, (l.clients+each-1)/each*len(servers))
 	for i := range connections {
 		var err error
-		if connections[i], err = servers[i%len(servers)].connect(l.clients == 1); err != nil {
+		if connections[i], err = connect(servers[i%len(servers)], l.clients == 1); err != nil {
 			return outcome{}, err
 		}
 		defer connections[i].Close()
@@ -154,7 +154,7 @@ func (l load) pace(ctx context.Context, wait *sync.WaitGroup, due func(n int) ti
 	wait.Go(func() {
 		defer close(ready)
 		for n := 0; n < l.operations && ctx.Err() == nil; n++ {
-			sleepUntil(due(n))
+			launch.SleepUntil(due(n))
 			select {
 			case ready <- n:
 			case <-ctx.Done():
@@ -169,17 +169,9 @@ func (l load) pace(ctx context.Context, wait *sync.WaitGroup, due func(n int) ti
 	}
 }
 
-// sleepUntil has a precision of about 50 µs. That of time.Sleep would be a millisecond.
-func sleepUntil(t time.Time) {
-	for left := time.Until(t); left > 0; left = time.Until(t) {
-		wait := unix.NsecToTimespec(int64(left))
-		_ = unix.Nanosleep(&wait, nil) // a signal may interrupt it
-	}
-}
-
-// beside runs an endless load until the returned function is called, which returns the outcome.
+// runBeside runs an endless load until the returned function is called, which returns the outcome.
 // That has at least one operation.
-func (v *server) beside(ctx context.Context, l load) func() (outcome, error) {
+func runBeside(ctx context.Context, v *launch.Member, l load) func() (outcome, error) {
 	do, answered := l.do, make(chan struct{})
 	answer := sync.OnceFunc(func() { close(answered) })
 	l.operations, l.do = endless, func(ctx context.Context, kv api, r *rand.Rand, n int) error {

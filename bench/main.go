@@ -69,12 +69,11 @@ func main() {
 
 // serveIfAsked does not return if the arguments make this program a server or a light client.
 func serveIfAsked() {
+	ServeEtcdIfAsked()
 	if len(os.Args) < 2 {
 		return
 	}
 	switch os.Args[1] {
-	case etcdCommand:
-		os.Exit(serveEtcd(os.Args[2:]))
 	case lightCommand:
 		if err := runLightClient(os.Args[2:]); err != nil {
 			fmt.Fprintln(os.Stderr, err)
@@ -203,7 +202,7 @@ func run(args []string) error {
 	defer os.RemoveAll(dir)
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
-	systems, err := bothSystems(s, dir)
+	systems, err := bothSystems(s)
 	if err != nil {
 		return err
 	}
@@ -312,14 +311,14 @@ func measure(ctx context.Context, s settings, dir string, systems []system, chos
 				if (row.alone || s.alone) && !system.ours && !system.floor {
 					continue
 				}
-				fmt.Fprintf(os.Stderr, "%s, %s, %d of %d\n", row.name, system.name, repeat+1, repeats)
+				fmt.Fprintf(os.Stderr, "%s, %s, %d of %d\n", row.name, system.Name, repeat+1, repeats)
 				t := &trial{row: row.name, scale: s.scale, dir: dir, profile: s.profile, system: system, shape: s.shape, timelines: &r.timelines}
 				figures, err := row.measure(ctx, t)
 				if err == nil {
 					figures, err = t.withTurnedAway(figures)
 				}
 				if err != nil {
-					return r, fmt.Errorf("%s on %s: %w", row.name, system.name, err)
+					return r, fmt.Errorf("%s on %s: %w", row.name, system.Name, err)
 				}
 				r.add(row.name, system, figures)
 			}

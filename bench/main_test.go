@@ -3,6 +3,8 @@ package main
 import (
 	"strings"
 	"testing"
+
+	"holdfast/internal/testkit/launch"
 )
 
 // TestUnusedFlags: a flag that no chosen row uses is refused.
@@ -33,8 +35,8 @@ func TestUnusedFlags(t *testing.T) {
 
 // TestMissingFigure: the table does not show a zero for a system that was not measured.
 func TestMissingFigure(t *testing.T) {
-	ours := system{name: "holdfast"}
-	r := newReport(settings{}, "", []system{ours, {name: "etcd"}})
+	ours := system{Server: launch.Server{Name: "holdfast"}}
+	r := newReport(settings{}, "", []system{ours, {Server: launch.Server{Name: "etcd"}}})
 	r.add("row", ours, []figure{{metric: "rate", unit: "op/s", value: 12}})
 	var table strings.Builder
 	if err := r.writeTable(&table); err != nil {

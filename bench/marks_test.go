@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"holdfast/internal/testkit/launch"
 )
 
 // TestMarks checks that every mark names a row, and how marks are compared.
@@ -74,7 +76,7 @@ func TestBoundsFailTheRun(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		both := []system{{name: "holdfast"}, {name: "etcd"}}
+		both := []system{{Server: launch.Server{Name: "holdfast"}}, {Server: launch.Server{Name: "etcd"}}}
 		r := newReport(s, "", both)
 		for _, m := range bounds(s) {
 			if m.Row == c.row && m.Metric != c.metric {

@@ -26,12 +26,10 @@ const matrixCommand = "matrix"
 // apiserverScenes are the scenes with kube-apiserver, which takes long to start.
 var apiserverScenes = []string{"follower-cut 2.5s", "follower-cut flapping", "leader-log 2.5s"}
 
-// bcryptCostVariable sets the cost of a login for the members of all systems.
-const bcryptCostVariable = "ETCD_BCRYPT_COST"
-
 // A matrix has the settings of that command.
 type matrix struct {
-	settings
+	dir     string
+	repeats int
 	systems []system
 	verbose bool
 }
@@ -44,7 +42,7 @@ func runMatrix(args []string) error {
 	release := flags.String("release", "", "the holdfast program of an earlier release, as a further comparison")
 	parallel := flags.Int("parallel", 2, "how many scenes run at the same time")
 	flags.IntVar(&m.repeats, "repeats", 3, "how often a scene runs if its fault is random, or if its first run has a worse cell")
-	flags.StringVar(&m.binary, "holdfast", os.Getenv("HOLDFAST_BINARY"), "the holdfast program (default: built from the module around this one)")
+	binary := flags.String("holdfast", os.Getenv("HOLDFAST_BINARY"), "the holdfast program (default: built from the module around this one)")
 	flags.StringVar(&m.dir, "logs", "", "a directory in which the logs of all runs are kept")
 	flags.BoolVar(&m.verbose, "v", false, "print every cell with any harm")
 	_ = flags.Parse(args) // it exits after an error
@@ -70,11 +68,17 @@ func runMatrix(args []string) error {
 	if m.dir, err = filepath.Abs(m.dir); err != nil {
 		return err
 	}
-	if m.systems, err = bothSystems(m.settings, m.dir); err != nil {
+	ours, err := holdfast("holdfast", *binary)
+	if err != nil {
 		return err
 	}
+	other, err := etcd("etcd")
+	if err != nil {
+		return err
+	}
+	m.systems = []system{ours, other}
 	if *release != "" {
-		earlier, err := holdfast("release", *release, false)
+		earlier, err := holdfast("release", *release)
 		if err != nil {
 			return err
 		}
@@ -130,7 +134,7 @@ func (m *matrix) judge(ctx context.Context, s scene) bool {
 			fmt.Printf("%s: did not run: %v\n", s, err)
 			return false
 		}
-		if lines, worse = m.compareRuns(s, runs); n == 0 && worse == 0 && !strings.Contains(s.fault.name, "loss") {
+		if lines, worse = m.compareRuns(s, runs); n == 0 && worse == 0 && !strings.Contains(s.fault.Name, "loss") {
 			break
 		}
 	}
@@ -140,17 +144,16 @@ func (m *matrix) judge(ctx context.Context, s scene) bool {
 
 // runOn runs a scene on one system, in a new directory.
 func (m *matrix) runOn(ctx context.Context, s scene, on system) (map[string]harm, error) {
-	dir, err := os.MkdirTemp(m.dir, strings.ReplaceAll(s.String(), " ", "-")+"-"+on.name+"-")
+	dir, err := os.MkdirTemp(m.dir, strings.ReplaceAll(s.String(), " ", "-")+"-"+on.Name+"-")
 	if err != nil {
 		return nil, err
 	}
-	holdfast := m.systems[0].command(place{})[0]
-	if plain := on.command; s.workload == withPassword { // clientv3 logs in for each stream
-		on.command = func(p place) []string { return append([]string{"env", bcryptCostVariable + "=4"}, plain(p)...) }
+	if s.workload == withPassword { // clientv3 logs in for each stream
+		on = on.withVariable(bcryptCostVariable, "4")
 	}
-	result, err := s.run(ctx, &trial{dir: dir, system: on, scale: scale{Preload: 2000}}, holdfast)
+	result, err := s.run(ctx, on.Server, dir, m.systems[0].Binary)
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", on.name, err)
+		return nil, fmt.Errorf("%s: %w", on.Name, err)
 	}
 	return result, nil
 }
@@ -181,7 +184,7 @@ func (m *matrix) compareRuns(s scene, runs [][]map[string]harm) (lines string, w
 				for _, run := range runs[i] {
 					counts[i] = append(counts[i], run[client][kind])
 				}
-				figures = append(figures, fmt.Sprint(m.systems[i].name, " ", counts[i]))
+				figures = append(figures, fmt.Sprint(m.systems[i].Name, " ", counts[i]))
 			}
 			verdict := ""
 			if slices.ContainsFunc(counts[1:], func(theirs []int) bool { return isWorse(kind, counts[0], theirs) }) {

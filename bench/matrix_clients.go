@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -14,8 +13,6 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"go.uber.org/zap"
-	"google.golang.org/grpc"
 
 	"holdfast/internal/testkit/launch"
 )
@@ -78,28 +75,29 @@ func (r *matrixRun) startClients(ctx context.Context, holdfast string) error {
 	if err != nil {
 		return err
 	}
-	_, pythonErr := r.startProgram(ctx, clientsLog, "", python, "clients/clients.py", hit.client, nginx.client, proxy.client)
-	_, nodeErr := r.startProgram(ctx, clientsLog, "", "env", "NODE_PATH="+nodeModules, "node", "clients/clients.js", hit.client)
+	_, pythonErr := r.startProgram(ctx, clientsLog, "", python, "clients/clients.py", hit.Client, nginx.Client, proxy.Client)
+	_, nodeErr := r.startProgram(ctx, clientsLog, "", "env", "NODE_PATH="+nodeModules, "node", "clients/clients.js", hit.Client)
 	return errors.Join(pythonErr, nodeErr, r.startBareClient(ctx, "bare-stream", hit),
-		r.startGoClient(ctx, "clientv3/all", all...), r.startGoClient(ctx, "clientv3/one", hit.client),
-		r.startGoClient(ctx, "clientv3/nginx", nginx.client), r.startGoClient(ctx, "clientv3/grpc-proxy", proxy.client))
+		r.startGoClient(ctx, "clientv3/all", all...), r.startGoClient(ctx, "clientv3/one", hit.Client),
+		r.startGoClient(ctx, "clientv3/nginx", nginx.Client), r.startGoClient(ctx, "clientv3/grpc-proxy", proxy.Client))
 }
 
 // endpoints returns the addresses of all members.
 func (r *matrixRun) endpoints() (all []string) {
-	for _, v := range r.cluster.members {
-		all = append(all, v.client)
+	for _, v := range r.cluster.Members {
+		all = append(all, v.Client)
 	}
 	return all
 }
 
 // startProgram starts a process in the cluster's network. If it has an address, it waits until that serves reads.
-func (r *matrixRun) startProgram(ctx context.Context, name, address string, command ...string) (*server, error) {
-	v := &server{system: system{name: name, command: func(place) []string { return command }},
-		place: place{dir: filepath.Join(r.dir, name), client: address, network: r.network}}
-	err := v.exec()
-	if r.programs.members = append(r.programs.members, v); err == nil && address != "" {
-		_, err = v.answers(ctx, nil)
+func (r *matrixRun) startProgram(ctx context.Context, name, address string, command ...string) (*launch.Member, error) {
+	v := &launch.Member{Dir: filepath.Join(r.dir, name), Client: address, Network: r.cluster.Network}
+	v.Server = launch.Server{Name: name, Command: func(*launch.Member) []string { return command }}
+	r.programs = append(r.programs, v.Kill)
+	err := v.Start()
+	if err == nil && address != "" {
+		err = v.Ready(ctx)
 	}
 	return v, err
 }
@@ -158,8 +156,8 @@ func (r *matrixRun) grant(ctx context.Context, name string) (clientv3.LeaseID, e
 
 // connect returns a clientv3 that is closed when ctx ends.
 func (r *matrixRun) connect(ctx context.Context, endpoints ...string) (*clientv3.Client, error) {
-	config := clientv3.Config{Endpoints: endpoints, Logger: zap.NewNop()}
-	config.DialOptions = []grpc.DialOption{grpc.WithContextDialer(r.network.dial)}
+	config := r.cluster.ClientConfig()
+	config.Endpoints = endpoints
 	if r.user != "" {
 		config.Username, config.Password, config.DialTimeout = r.user, matrixPassword, callTimeout
 	}
@@ -206,8 +204,8 @@ func (r *matrixRun) keepAlive(ctx context.Context, name string, client *clientv3
 }
 
 // startBareClient starts a plain gRPC client that never opens a stream again, like the libraries for C++, Rust and .NET.
-func (r *matrixRun) startBareClient(ctx context.Context, name string, member *server) error {
-	conn, err := member.dial()
+func (r *matrixRun) startBareClient(ctx context.Context, name string, member *launch.Member) error {
+	conn, err := member.Dial()
 	if err != nil {
 		return err
 	}
@@ -240,22 +238,20 @@ func (r *matrixRun) startBareClient(ctx context.Context, name string, member *se
 }
 
 // startAPIServer starts a kube-apiserver with one endpoint, as kubeadm does.
-func (r *matrixRun) startAPIServer(ctx context.Context, member *server) error {
+func (r *matrixRun) startAPIServer(ctx context.Context, member *launch.Member) error {
 	program, err := findAPIServer()
 	if err != nil {
 		return fmt.Errorf("scripts/kubernetes.sh installs kube-apiserver: %w", err)
 	}
-	if r.identity, err = newIdentity(r.dir); err != nil {
-		return err
-	}
-	a, err := r.newKubeAPIServer(program, &cluster{members: []*server{member}})
+	identity, err := launch.NewTLS(r.dir)
 	if err != nil {
 		return err
 	}
-	a.network, r.programs.members = r.network, append(r.programs.members, a.server)
-	a.client.Transport.(*http.Transport).DialContext = func(ctx context.Context, _, address string) (net.Conn, error) {
-		return r.network.dial(ctx, address)
+	a, err := newKubeAPIServer(program, r.dir, identity, member)
+	if err != nil {
+		return err
 	}
+	r.programs = append(r.programs, a.kill)
 	if _, err := a.start(ctx); err != nil {
 		return err
 	}

@@ -58,7 +58,7 @@ func (r *matrixRun) startRecipes(ctx context.Context) error {
 		}
 	}
 	return errors.Join(r.startGoClient(ctx, recipeSessions[0], r.endpoints()...),
-		r.startGoClient(ctx, recipeSessions[1], r.hit.client))
+		r.startGoClient(ctx, recipeSessions[1], r.hit.Client))
 }
 
 // repeat runs one step after another until ctx ends. A failure takes its whole timeout, so that the number of failures
@@ -135,7 +135,7 @@ func (r *matrixRun) lockService(ctx context.Context, _ *clientv3.Client) (recipe
 		_, revokeErr := r.judge.Revoke(ctx, lease.ID)
 		return errors.Join(err, revokeErr)
 	}
-	rival, err := r.connect(ctx, r.hit.client)
+	rival, err := r.connect(ctx, r.hit.Client)
 	if err != nil {
 		return nil, err
 	}

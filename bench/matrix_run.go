@@ -12,13 +12,16 @@ import (
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"holdfast/internal/testkit/launch"
 )
 
 // A scene is a fault with its course in time.
 type scene struct {
-	fault     fault
+	fault     launch.Fault
 	course    course
 	workload  clientSet
+	spends    bool          // a client writes more than the full disk has left
 	apiserver bool          // kube-apiserver is among the clients
 	aftermath time.Duration // from the end of the fault to the count of leases
 	patience  time.Duration // how long a watch may take for the last event
@@ -43,7 +46,7 @@ var (
 )
 
 func (s scene) String() string {
-	return strings.TrimSpace(s.fault.name + " " + s.course.name + " " + string(s.workload))
+	return strings.TrimSpace(s.fault.Name + " " + s.course.name + " " + string(s.workload))
 }
 
 // harm is what one client has suffered in one run.
@@ -57,16 +60,19 @@ const (
 
 var harmNames = [...]string{"failed calls", "lost leases", "dead watches"}
 
+// storedKeys is the number of keys that are written before a fault of the store.
+const storedKeys = 2000
+
 // clientsLog names the log to which all clients of a run append.
 const clientsLog = "clients"
 
 // A matrixRun is one system with all clients in one scene.
 type matrixRun struct {
-	*trial
-	cluster  *cluster
-	programs cluster          // proxies and clients
+	dir      string
+	cluster  *launch.Cluster
+	programs []func()         // each kills a proxy or a client
 	judge    *clientv3.Client // of a member without the fault, if there is one
-	hit      *server          // the member with the fault
+	hit      *launch.Member   // the member with the fault
 	clients  []string         // those with a lasting lease and watches
 	user     string           // as whom new clients log in; "" without authentication
 	log      *os.File
@@ -74,16 +80,20 @@ type matrixRun struct {
 
 // run plays the scene on a new cluster in a network of its own, and returns the harm by client. holdfast is the
 // program for grpc-proxy.
-func (s scene) run(ctx context.Context, t *trial, holdfast string) (_ map[string]harm, err error) {
-	r := &matrixRun{trial: t}
-	if r.log, err = os.OpenFile(filepath.Join(t.dir, clientsLog+".log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600); err != nil {
+func (s scene) run(ctx context.Context, on launch.Server, dir, holdfast string) (_ map[string]harm, err error) {
+	r := &matrixRun{dir: dir}
+	if r.log, err = os.OpenFile(filepath.Join(dir, clientsLog+".log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600); err != nil {
 		return nil, err
 	}
 	defer r.log.Close()
 	var result map[string]harm
-	s.fault.packets = true
-	err = s.fault.withCluster(ctx, t, func(c *cluster) (err error) {
-		defer r.programs.kill()
+	config := launch.Config{Server: on, Size: s.fault.Size, Dir: dir, Hardware: launch.Hardware{Isolated: true}}
+	err = withCluster(ctx, config, s.fault, storedKeys, func(c *launch.Cluster) (err error) {
+		defer func() {
+			for _, kill := range r.programs {
+				kill()
+			}
+		}()
 		ctx, stop := context.WithCancel(ctx)
 		defer stop()
 		defer time.AfterFunc(2*startTimeout, stop).Stop() // a deadline would reach the members with each stream
@@ -103,9 +113,9 @@ func (s scene) run(ctx context.Context, t *trial, holdfast string) (_ map[string
 
 // prepare starts the clients, and then compacts the history.
 func (r *matrixRun) prepare(ctx context.Context, s scene, holdfast string) (err error) {
-	members := r.cluster.members
-	r.hit = members[s.fault.member()]
-	if r.judge, err = r.connect(ctx, members[len(members)-1].client); err == nil && s.apiserver {
+	members := r.cluster.Members
+	r.hit = members[s.fault.Hits]
+	if r.judge, err = r.connect(ctx, members[len(members)-1].Client); err == nil && s.apiserver {
 		err = r.startAPIServer(ctx, r.hit)
 	}
 	if err == nil && s.workload == withPassword {
@@ -136,19 +146,21 @@ func (r *matrixRun) prepare(ctx context.Context, s scene, holdfast string) (err 
 	if r.user != "" {
 		return err // level does not log in
 	}
-	return errors.Join(err, r.cluster.level(ctx))
+	return errors.Join(err, r.cluster.Level(ctx))
 }
 
 // play begins and ends the fault, and waits for its consequences.
 func (r *matrixRun) play(ctx context.Context, s scene) error {
-	c := r.cluster
 	for range s.course.times {
-		err := s.fault.begin(c)
-		if s.fault.spends {
+		heal, err := beginFault(ctx, r.cluster, s.fault)
+		if err != nil {
+			return err
+		}
+		if s.spends {
 			go r.spendDisk(ctx)
 		}
 		pause(ctx, s.course.lasts)
-		if err := errors.Join(err, c.heal()); err != nil {
+		if err := heal(); err != nil {
 			return err
 		}
 		pause(ctx, flapPause)
@@ -157,7 +169,7 @@ func (r *matrixRun) play(ctx context.Context, s scene) error {
 	return ctx.Err()
 }
 
-// spendDisk writes twice what fillDisk leaves, so that Holdfast's member stops taking entries and etcd's exits.
+// spendDisk writes twice what a full disk has left, so that Holdfast's member stops taking entries and etcd's exits.
 func (r *matrixRun) spendDisk(ctx context.Context) {
 	value := make([]byte, 250_000)
 	for range 80 {

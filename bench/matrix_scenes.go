@@ -1,9 +1,10 @@
 package main
 
 import (
-	"errors"
 	"slices"
 	"time"
+
+	"holdfast/internal/testkit/launch"
 )
 
 // A clientSet says which clients a scene has. It is the end of the scene's name.
@@ -18,52 +19,32 @@ const (
 // recipeFaults are the faults of the rows that also happen to the recipes.
 var recipeFaults = []string{"follower-log", "leader-log", "follower-cut"}
 
+// spentDisk names the scenes in which a full disk is used up.
+const spentDisk = "spent-disk"
+
 // allScenes returns the scenes of the matrix.
 func allScenes() (scenes []scene) {
-	add := func(f fault, c course, workloads ...clientSet) {
+	add := func(f launch.Fault, c course, workloads ...clientSet) {
 		for _, w := range workloads {
-			s := scene{fault: f, course: c, workload: w}
+			s := scene{fault: f, course: c, workload: w, spends: f.Name == spentDisk}
 			s.aftermath, s.patience = (matrixTTL+2)*time.Second, 10*time.Second
 			s.apiserver = slices.Contains(apiserverScenes, s.String())
 			scenes = append(scenes, s)
 		}
 	}
-	for _, f := range faults() {
+	for _, f := range ofOneMember() {
 		for _, c := range courses {
 			add(f, c, libraries)
 		}
-		if slices.Contains(recipeFaults, f.name) {
+		if slices.Contains(recipeFaults, f.Name) {
 			add(f, longCourse, withRecipes, withPassword)
 		}
 	}
-	alone := logStall("alone-log", "the only member's log stalls", 0)
-	alone.members = 1
-	for _, f := range []fault{
-		alone,
-		logStall("followers-log", "the logs of both followers stall", 1, 2),
-		logStall("majority-log", "the logs of the leader and another member stall", 1, 0),
-	} {
+	for _, f := range faultsNamed("alone-log", "followers-log", "majority-log") {
 		add(f, longCourse, libraries, withPassword)
 	}
-	spent := fault{name: "spent-disk", label: "a follower has no room", fills: true, spends: true, begin: fillDisk}
+	spent := faultsNamed("full-disk")[0]
+	spent.Name = spentDisk
 	add(spent, course{"30s", 30 * time.Second, 1}, withRecipes, withPassword)
 	return scenes
-}
-
-// logStall stalls the logs of several members.
-func logStall(name, label string, members ...int) fault {
-	return fault{name: name, label: label, calls: syncCalls, begin: func(c *cluster) (err error) {
-		var heals []func() error
-		for _, member := range members {
-			err = errors.Join(err, diskFault(member, logFolders, time.Hour, syncCalls...).begin(c))
-			heals = append(heals, c.heal)
-		}
-		c.heal = func() (err error) {
-			for _, heal := range heals {
-				err = errors.Join(err, heal())
-			}
-			return err
-		}
-		return err
-	}}
 }

@@ -7,23 +7,26 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"holdfast/internal/testkit/launch"
 )
 
 // No client library loses a lease or a watch in a short fault of its member. Failed calls depend on the machine's speed.
 func TestMatrix(t *testing.T) {
-	n, err := newNetwork()
+	err := checkMachine(t.TempDir())
 	if err == nil {
 		_, modules := os.Stat(nodeModules + "/etcd3")
 		_, nginx := exec.LookPath("nginx")
-		err = errors.Join(n.namespace.Close(), modules, nginx, exec.Command(python, "-c", "import etcd3, etcd3gw, patroni.dcs.etcd3").Run())
+		err = errors.Join(modules, nginx, exec.Command(python, "-c", "import etcd3, etcd3gw, patroni.dcs.etcd3").Run())
 	}
 	if err != nil {
 		t.Skipf("it needs root, and what scripts/clients.sh installs: %v", err)
 	}
-	m := matrix{settings: settings{binary: os.Getenv("HOLDFAST_BINARY"), dir: t.TempDir()}}
-	if m.systems, err = bothSystems(m.settings, m.dir); err != nil {
+	ours, err := holdfast("holdfast", os.Getenv("HOLDFAST_BINARY"))
+	if err != nil {
 		t.Fatal(err)
 	}
+	m := matrix{systems: []system{ours}, dir: t.TempDir()}
 	scenes, err := chooseScenes("^follower-(log|cut) 2.5s")
 	if err != nil {
 		t.Fatal(err)
@@ -65,7 +68,7 @@ func TestWorseCells(t *testing.T) {
 
 // A known cell is still printed, and excuses neither more harm nor another kind.
 func TestKnownCells(t *testing.T) {
-	m := matrix{systems: []system{{name: "holdfast"}, {name: "etcd"}}}
+	m := matrix{systems: []system{{Server: launch.Server{Name: "holdfast"}}, {Server: launch.Server{Name: "etcd"}}}}
 	for known, limit := range knownCells {
 		scenes, err := chooseScenes("^" + known.scene + "$")
 		if err != nil {

@@ -11,7 +11,11 @@ import (
 
 	"holdfast/bench/stats"
 	"holdfast/bench/usage"
+	"holdfast/internal/testkit/launch"
 )
+
+// membersGroup is the name of the group of rows with three members, and the prefix of their names.
+const membersGroup = "members"
 
 // membersPut measures writes by a hundred clients, through all members or only through the leader.
 func membersPut(leaderOnly bool) func(context.Context, *trial) ([]figure, error) {
@@ -30,45 +34,45 @@ func membersGet(serializable bool) func(context.Context, *trial) ([]figure, erro
 // clustered starts a cluster, fills it and measures the load. It waits for the background work
 // before and after that.
 func (t *trial) clustered(ctx context.Context, preload int, leaderOnly bool, l load) ([]figure, error) {
-	c, err := t.filledCluster(ctx, preload)
+	c, err := t.filledCluster(ctx, clusterSize, preload)
 	if err != nil {
 		return nil, err
 	}
-	defer c.kill()
-	servers := c.members
+	defer c.Close()
+	servers := c.Members
 	if leaderOnly {
 		servers = servers[:1]
 	}
 	first := l
 	first.operations = int(warmUp * float64(l.operations))
 	if _, err := first.run(ctx, servers...); err != nil {
-		return nil, fmt.Errorf("%w\n%s", err, c.members[0].logTail())
+		return nil, fmt.Errorf("%w\n%s", err, c.Members[0].LogTail())
 	}
-	before, err := usage.SettleAll(ctx, c.pids(), t.scale.Settle)
+	before, err := usage.SettleAll(ctx, c.Pids(), t.scale.Settle)
 	if err != nil {
 		return nil, err
 	}
-	leader := c.members[0]
-	profiled := t.profiled(ctx, c.members)
+	leader := c.Members[0]
+	profiled := t.profiled(ctx, c.Members)
 	o, err := l.run(ctx, servers...)
 	if err == nil {
 		err = profiled()
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%w\n%s", err, leader.logTail())
+		return nil, fmt.Errorf("%w\n%s", err, leader.LogTail())
 	}
-	if err := c.level(ctx); err != nil {
+	if err := c.Level(ctx); err != nil {
 		return nil, err
 	}
-	after, err := usage.SettleAll(ctx, c.pids(), t.scale.Settle)
+	after, err := usage.SettleAll(ctx, c.Pids(), t.scale.Settle)
 	if err != nil {
 		return nil, err
 	}
-	if err := c.leaderFirst(ctx); err != nil {
+	if err := c.LeaderFirst(ctx); err != nil {
 		return nil, err
 	}
-	if c.members[0] != leader {
-		return nil, fmt.Errorf("another member of %s has come to lead during the load: what it took of the leader cannot be told", t.system.name)
+	if c.Members[0] != leader {
+		return nil, fmt.Errorf("another member of %s has come to lead during the load: what it took of the leader cannot be told", t.system.Name)
 	}
 	n := float64(l.operations)
 	sum, led := usage.Spent(before, after), after[0]-before[0]
@@ -84,19 +88,19 @@ func (t *trial) clustered(ctx context.Context, preload int, leaderOnly bool, l l
 
 // filledCluster starts a cluster and writes keys. It returns when every member has them. The first
 // member is the leader.
-func (t *trial) filledCluster(ctx context.Context, keys int) (*cluster, error) {
-	c, err := t.startCluster(ctx)
+func (t *trial) filledCluster(ctx context.Context, members, keys int) (*launch.Cluster, error) {
+	c, err := launch.StartCluster(ctx, t.config(members))
 	if err != nil {
 		return nil, err
 	}
-	if err = c.leaderFirst(ctx); err == nil && keys > 0 {
-		if _, err = fillUp(keys).run(ctx, c.members[0]); err == nil {
-			err = c.level(ctx)
+	if err = c.LeaderFirst(ctx); err == nil && keys > 0 {
+		if _, err = fillUp(keys).run(ctx, c.Members[0]); err == nil {
+			err = c.Level(ctx)
 		}
 	}
 	if err != nil {
-		c.kill()
-		return nil, fmt.Errorf("%w\n%s", err, c.members[0].logTail())
+		c.Close()
+		return nil, fmt.Errorf("%w\n%s", err, c.Members[0].LogTail())
 	}
 	return c, nil
 }
@@ -104,29 +108,29 @@ func (t *trial) filledCluster(ctx context.Context, keys int) (*cluster, error) {
 // failover repeatedly kills the leader and measures the time until another member accepts a write.
 // It also stops leaders gracefully, and measures the longest time between two accepted writes.
 func failover(ctx context.Context, t *trial) ([]figure, error) {
-	c, err := t.startCluster(ctx)
+	c, err := launch.StartCluster(ctx, t.config(clusterSize))
 	if err != nil {
 		return nil, err
 	}
-	defer c.kill()
+	defer c.Close()
 	var killed, stopped []time.Duration
 	for i := range t.scale.Kills + t.scale.Stops {
-		if err := c.leaderFirst(ctx); err != nil {
+		if err := c.LeaderFirst(ctx); err != nil {
 			return nil, err
 		}
-		if err := c.level(ctx); err != nil {
+		if err := c.Level(ctx); err != nil {
 			return nil, err
 		}
 		signal, list := syscall.SIGKILL, &killed
 		if i >= t.scale.Kills {
 			signal, list = syscall.SIGTERM, &stopped
 		}
-		took, err := c.gap(ctx, signal)
+		took, err := gap(ctx, c, signal)
 		if err != nil {
-			return nil, fmt.Errorf("%w\n%s", err, c.members[1].logTail())
+			return nil, fmt.Errorf("%w\n%s", err, c.Members[1].LogTail())
 		}
 		*list = append(*list, took)
-		if _, err := c.members[0].again(ctx); err != nil {
+		if _, err := startAgain(ctx, c.Members[0]); err != nil {
 			return nil, err
 		}
 	}
@@ -149,7 +153,7 @@ const (
 
 // gap sends the signal to the leader, which ends it. It returns the longest time without an
 // accepted write after that.
-func (c *cluster) gap(ctx context.Context, signal syscall.Signal) (time.Duration, error) {
+func gap(ctx context.Context, c *launch.Cluster, signal syscall.Signal) (time.Duration, error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	var mu sync.Mutex
@@ -157,8 +161,8 @@ func (c *cluster) gap(ctx context.Context, signal syscall.Signal) (time.Duration
 	var wait sync.WaitGroup
 	defer wait.Wait()
 	defer cancel()
-	for i, v := range c.members[1:] {
-		conn, err := v.dial()
+	for i, v := range c.Members[1:] {
+		conn, err := v.Dial()
 		if err != nil {
 			return 0, err
 		}
@@ -201,7 +205,7 @@ func (c *cluster) gap(ctx context.Context, signal syscall.Signal) (time.Duration
 		return 0, err
 	}
 	began := time.Now()
-	if err := c.members[0].stop(signal); err != nil {
+	if err := c.Members[0].Stop(signal); err != nil {
 		return 0, err
 	}
 	over := time.Now()
@@ -226,47 +230,50 @@ func (c *cluster) gap(ctx context.Context, signal syscall.Signal) (time.Duration
 
 // newMember measures how a new member joins a cluster with many keys. It replaces a follower.
 func newMember(ctx context.Context, t *trial) ([]figure, error) {
-	c, err := t.filledCluster(ctx, t.scale.keys())
+	c, err := t.filledCluster(ctx, clusterSize, t.scale.keys())
 	if err != nil {
 		return nil, err
 	}
-	defer c.kill()
-	if _, err := usage.SettleAll(ctx, c.pids(), t.scale.Settle); err != nil {
+	defer c.Close()
+	if _, err := usage.SettleAll(ctx, c.Pids(), t.scale.Settle); err != nil {
 		return nil, err
 	}
-	leader := c.members[0]
-	first, err := leader.status(ctx)
+	leader := c.Members[0]
+	first, err := leader.Status(ctx)
 	if err != nil {
 		return nil, err
 	}
-	resident, err := usage.ResidentBytes(leader.pid())
+	resident, err := usage.ResidentBytes(leader.Pid())
 	if err != nil {
 		return nil, err
 	}
-	if err := usage.ResetPeak(leader.pid()); err != nil {
+	if err := usage.ResetPeak(leader.Pid()); err != nil {
 		return nil, err
 	}
-	before, err := usage.CPUTime(leader.pid())
+	before, err := usage.CPUTime(leader.Pid())
 	if err != nil {
 		return nil, err
 	}
-	began, err := c.replace(ctx, clusterSize-1, t)
+	joined, err := c.Replace(ctx, clusterSize-1)
 	if err != nil {
-		return nil, fmt.Errorf("%w\n%s", err, leader.logTail())
+		return nil, fmt.Errorf("%w\n%s", err, leader.LogTail())
 	}
-	joined := c.members[clusterSize-1]
-	if err := joined.reaches(ctx, first.RaftAppliedIndex); err != nil {
+	began := time.Now()
+	if err := joined.Start(); err != nil {
 		return nil, err
 	}
-	if err := joined.has(ctx, keyOf(t.scale.keys()-1)); err != nil {
+	if err := joined.Reaches(ctx, first.RaftAppliedIndex); err != nil {
+		return nil, err
+	}
+	if err := awaitKey(ctx, joined, keyOf(t.scale.keys()-1)); err != nil {
 		return nil, err
 	}
 	took := time.Since(began)
-	after, err := usage.SettleAll(ctx, []int{leader.pid(), joined.pid()}, t.scale.Settle)
+	after, err := usage.SettleAll(ctx, []int{leader.Pid(), joined.Pid()}, t.scale.Settle)
 	if err != nil {
 		return nil, err
 	}
-	peak, err := usage.PeakBytes(leader.pid())
+	peak, err := usage.PeakBytes(leader.Pid())
 	if err != nil {
 		return nil, err
 	}
@@ -279,9 +286,9 @@ func newMember(ctx context.Context, t *trial) ([]figure, error) {
 	}, nil
 }
 
-// has waits until a member returns a key from its own store.
-func (v *server) has(ctx context.Context, key []byte) error {
-	conn, err := v.dial()
+// awaitKey waits until a member returns a key from its own store.
+func awaitKey(ctx context.Context, v *launch.Member, key []byte) error {
+	conn, err := v.Dial()
 	if err != nil {
 		return err
 	}
@@ -295,7 +302,7 @@ func (v *server) has(ctx context.Context, key []byte) error {
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("%s does not give the key %q: %w\n%s", v.system.name, key, ctx.Err(), v.logTail())
+			return fmt.Errorf("%s does not give the key %q: %w\n%s", v.Server.Name, key, ctx.Err(), v.LogTail())
 		case <-time.After(5 * time.Millisecond):
 		}
 	}

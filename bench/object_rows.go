@@ -25,7 +25,7 @@ func objects(ctx context.Context, t *trial) ([]figure, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer v.stop(syscall.SIGKILL)
+	defer v.Kill()
 	if err := t.warm(ctx, v, puts(100, t.scale.Operations)); err != nil {
 		return nil, err
 	}
@@ -51,7 +51,7 @@ func objects(ctx context.Context, t *trial) ([]figure, error) {
 			figure{metric: "cpu/" + name, unit: "µs", value: c.perOperation},
 			figure{metric: name + " rate", unit: "op/s", value: c.rate()})
 	}
-	return figures, v.stop(syscall.SIGTERM)
+	return figures, v.Stop(syscall.SIGTERM)
 }
 
 // objectKey returns a key that the warm-up does not use.

@@ -14,6 +14,7 @@ import (
 	"holdfast/bench/kubeobject"
 	"holdfast/bench/stats"
 	"holdfast/bench/usage"
+	"holdfast/internal/testkit/launch"
 )
 
 // archiveTurn is longer than the time after which the archive, or the audit file, has the last changes.
@@ -23,36 +24,32 @@ const archiveTurn = 1200 * time.Millisecond
 // state of the machine.
 type pair struct {
 	trial         *trial
-	with, without *cluster
+	with, without *launch.Cluster
 }
 
 // startPair starts a pair with this many members each, and writes keys.
 func (t *trial) startPair(ctx context.Context, members, keys int, flags func(dir string) []string) (*pair, error) {
 	p := &pair{trial: t}
-	start := func(name string, more []string) (*cluster, error) {
+	start := func(name string, more []string) (*launch.Cluster, error) {
 		one := *t
-		one.system.name = t.system.name + "-" + name
-		one.system.command = func(p place) []string { return append(t.system.command(p), more...) }
-		if members == 1 {
-			v, err := one.filled(ctx, keys)
-			return &cluster{members: []*server{v}}, err
-		}
-		return one.filledCluster(ctx, keys)
+		one.system.Name = t.system.Name + "-" + name
+		one.system = one.system.withFlags(more...)
+		return one.filledCluster(ctx, members, keys)
 	}
 	var err error
 	if p.without, err = start("without", nil); err != nil {
 		return nil, err
 	}
 	if p.with, err = start("with", flags(filepath.Join(t.dir, "kept"))); err != nil {
-		p.without.kill()
+		p.without.Close()
 		return nil, err
 	}
 	return p, nil
 }
 
 func (p *pair) kill() {
-	p.with.kill()
-	p.without.kill()
+	p.with.Close()
+	p.without.Close()
 }
 
 // A turn is what a load has taken of one cluster.
@@ -64,15 +61,15 @@ type turn struct {
 // run lets both clusters perform the load in turn, and returns what each turn has taken. The first turns are not counted.
 func (p *pair) run(ctx context.Context, l load) (with, without []turn, err error) {
 	for n := range p.trial.scale.Pairs + 1 {
-		order := []*cluster{p.with, p.without}
+		order := []*launch.Cluster{p.with, p.without}
 		if n%2 == 1 {
-			order = []*cluster{p.without, p.with}
+			order = []*launch.Cluster{p.without, p.with}
 		}
 		for _, c := range order {
 			one, err := p.turn(ctx, c, l)
 			switch {
 			case err != nil:
-				return nil, nil, fmt.Errorf("%w\n%s", err, c.members[0].logTail())
+				return nil, nil, fmt.Errorf("%w\n%s", err, c.Members[0].LogTail())
 			case n == 0:
 			case c == p.with:
 				with = append(with, one)
@@ -91,7 +88,7 @@ func (p *pair) runTogether(ctx context.Context, l load) (with, without []turn, e
 		var turns [2]turn
 		var errs [2]error
 		var both sync.WaitGroup
-		for i, c := range []*cluster{p.with, p.without} {
+		for i, c := range []*launch.Cluster{p.with, p.without} {
 			both.Go(func() { turns[i], errs[i] = p.turn(ctx, c, l) })
 		}
 		both.Wait()
@@ -103,16 +100,16 @@ func (p *pair) runTogether(ctx context.Context, l load) (with, without []turn, e
 	return with, without, nil
 }
 
-func (p *pair) turn(ctx context.Context, c *cluster, l load) (one turn, err error) {
-	before, err := usage.SettleAll(ctx, c.pids(), p.trial.scale.Settle)
+func (p *pair) turn(ctx context.Context, c *launch.Cluster, l load) (one turn, err error) {
+	before, err := usage.SettleAll(ctx, c.Pids(), p.trial.scale.Settle)
 	if err != nil {
 		return one, err
 	}
 	profiled := func() error { return nil }
 	if c == p.with {
-		profiled = p.trial.profiled(ctx, c.members)
+		profiled = p.trial.profiled(ctx, c.Members)
 	}
-	o, err := l.run(ctx, c.members...)
+	o, err := l.run(ctx, c.Members...)
 	if err == nil {
 		err = profiled()
 	}
@@ -124,7 +121,7 @@ func (p *pair) turn(ctx context.Context, c *cluster, l load) (one turn, err erro
 		return one, ctx.Err()
 	case <-time.After(min(archiveTurn, p.trial.scale.Settle)):
 	}
-	after, err := usage.SettleAll(ctx, c.pids(), p.trial.scale.Settle)
+	after, err := usage.SettleAll(ctx, c.Pids(), p.trial.scale.Settle)
 	if err != nil {
 		return one, err
 	}

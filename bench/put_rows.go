@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"holdfast/bench/stats"
+	"holdfast/internal/testkit/launch"
 )
 
 func manyPuts(clients int) func(context.Context, *trial) ([]figure, error) {
@@ -20,7 +21,7 @@ func secured(measure func(context.Context, *trial) ([]figure, error)) func(conte
 	return func(ctx context.Context, t *trial) ([]figure, error) {
 		with := *t
 		var err error
-		if with.identity, err = newIdentity(t.dir); err != nil {
+		if with.identity, err = launch.NewTLS(t.dir); err != nil {
 			return nil, err
 		}
 		return measure(ctx, &with)
@@ -50,7 +51,7 @@ func singlePuts(ctx context.Context, t *trial) ([]figure, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer v.stop(syscall.SIGKILL)
+	defer v.Kill()
 	l := puts(1, t.scale.Single)
 	var latencies []time.Duration
 	put := l.do
@@ -75,5 +76,5 @@ func singlePuts(ctx context.Context, t *trial) ([]figure, error) {
 		{metric: "latency p50", unit: "ms", value: stats.Milliseconds(stats.Percentile(latencies, 0.5))},
 		{metric: "latency p99", unit: "ms", value: stats.Milliseconds(stats.Percentile(latencies, 0.99))},
 		{metric: fdatasyncMetric, unit: "ms", value: stats.Milliseconds(stats.Percentile(p.took, 0.5))},
-	}, v.stop(syscall.SIGTERM)
+	}, v.Stop(syscall.SIGTERM)
 }

@@ -54,7 +54,7 @@ func newReport(s settings, dir string, systems []system) *report {
 		Machine: fmt.Sprintf("%d processors, Linux %s, %s, data in %s", runtime.NumCPU(), strings.TrimSpace(string(host)), runtime.Version(), dir),
 		Command: append([]string{"bench"}, os.Args[1:]...), Scale: s.scale, Repeats: s.repeats,
 		settings: s,
-		Peer:     systems[1].name, values: map[string][]float64{}, open: map[string]string{},
+		Peer:     systems[1].Name, values: map[string][]float64{}, open: map[string]string{},
 	}
 }
 
@@ -62,7 +62,7 @@ func key(row, metric, system string) string { return row + "|" + metric + "|" + 
 
 func (r *report) add(row string, system system, figures []figure) {
 	for _, f := range figures {
-		k := key(row, f.metric, system.name)
+		k := key(row, f.metric, system.Name)
 		if !slices.ContainsFunc(r.order, func(l line) bool { return l.Row == row && l.Metric == f.metric }) {
 			r.order = append(r.order, line{Row: row, Metric: f.metric, Unit: f.unit})
 			if f.ratioMark > 0 {

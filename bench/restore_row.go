@@ -25,12 +25,12 @@ func archiveRestore(ctx context.Context, t *trial) ([]figure, error) {
 	defer os.RemoveAll(archive)
 	defer os.RemoveAll(restored)
 	one := *t
-	one.system.command = func(p place) []string { return append(t.system.command(p), archiveFlag(archive)...) }
+	one.system = one.system.withFlags(archiveFlag(archive)...)
 	v, err := one.filled(ctx, 0)
 	if err != nil {
 		return nil, err
 	}
-	defer func() { v.stop(syscall.SIGKILL) }()
+	defer v.Kill()
 	keys := t.scale.keys()
 	began := time.Now()
 	_, err = load{clients: 20, operations: keys / eventsTogether, do: func(ctx context.Context, kv api, _ *rand.Rand, n int) error {
@@ -44,22 +44,22 @@ func archiveRestore(ctx context.Context, t *trial) ([]figure, error) {
 		return err
 	}}.run(ctx, v)
 	if err != nil {
-		return nil, fmt.Errorf("fill: %w\n%s", err, v.logTail())
+		return nil, fmt.Errorf("fill: %w\n%s", err, v.LogTail())
 	}
-	if _, err := usage.Settle(ctx, v.pid(), t.scale.Settle); err != nil {
+	if _, err := usage.Settle(ctx, v.Pid(), t.scale.Settle); err != nil {
 		return nil, err
 	}
-	if err := v.stop(syscall.SIGTERM); err != nil { // the last changes go to the archive
+	if err := v.Stop(syscall.SIGTERM); err != nil { // the last changes go to the archive
 		return nil, err
 	}
-	if err := os.RemoveAll(v.dir); err != nil { // the restore needs the room
+	if err := os.RemoveAll(v.Dir); err != nil { // the restore needs the room
 		return nil, err
 	}
 	size, err := usage.DiskBytes(archive)
 	if err != nil {
 		return nil, err
 	}
-	binary := t.system.command(v.place)[0]
+	binary := t.system.Binary
 	began = time.Now()
 	restore := exec.CommandContext(ctx, binary, "restore", archive, "--data-dir", restored)
 	if said, err := restore.CombinedOutput(); err != nil {

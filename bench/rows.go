@@ -10,6 +10,7 @@ import (
 
 	"holdfast/bench/stats"
 	"holdfast/bench/usage"
+	"holdfast/internal/testkit/launch"
 )
 
 // A figure is one result of a row.
@@ -30,12 +31,8 @@ type trial struct {
 	profile string // directory for profiles, or ""
 	system  system
 	// identity is the certificate of the servers, or nil without TLS.
-	identity *identity
-	shape    shape
-	// The members of a cluster run in network, and a fault may hold their heldCalls.
-	network   *network
-	heldCalls []uint32
-	ownDisks  bool        // each member has a file system that a fault may fill
+	identity  *launch.TLS
+	shape     shape
 	timelines *[]timeline // gets what the chart draws
 }
 
@@ -48,7 +45,7 @@ type shape struct {
 }
 
 // data returns the data directory of the system.
-func (t *trial) data() string { return filepath.Join(t.dir, t.system.name) }
+func (t *trial) data() string { return filepath.Join(t.dir, t.system.Name) }
 
 // A row is one kind of work.
 type row struct {
@@ -143,12 +140,12 @@ func (c cost) rate() float64 { return float64(len(c.latencies)) / c.wall.Seconds
 
 // cost performs the load and waits until the server has settled, so that the background work is
 // included. The server must have settled before, so that nothing else is included.
-func (t *trial) cost(ctx context.Context, v *server, l load) (cost, error) {
+func (t *trial) cost(ctx context.Context, v *launch.Member, l load) (cost, error) {
 	var before time.Duration
 	var profiled func() error
 	l.connected = func() (err error) {
-		before, err = usage.CPUTime(v.pid())
-		profiled = t.profiled(ctx, []*server{v})
+		before, err = usage.CPUTime(v.Pid())
+		profiled = t.profiled(ctx, []*launch.Member{v})
 		return err
 	}
 	o, err := l.run(ctx, v)
@@ -156,9 +153,9 @@ func (t *trial) cost(ctx context.Context, v *server, l load) (cost, error) {
 		err = profiled()
 	}
 	if err != nil {
-		return cost{}, fmt.Errorf("%w\n%s", err, v.logTail())
+		return cost{}, fmt.Errorf("%w\n%s", err, v.LogTail())
 	}
-	after, err := usage.Settle(ctx, v.pid(), t.scale.Settle)
+	after, err := usage.Settle(ctx, v.Pid(), t.scale.Settle)
 	return cost{o, stats.Microseconds(after-before) / float64(l.operations)}, err
 }
 
@@ -167,12 +164,12 @@ func (t *trial) cost(ctx context.Context, v *server, l load) (cost, error) {
 const warmUp = 0.5
 
 // warm performs a part of the load and waits until the server has settled.
-func (t *trial) warm(ctx context.Context, v *server, l load) error {
+func (t *trial) warm(ctx context.Context, v *launch.Member, l load) error {
 	l.operations = int(warmUp * float64(l.operations))
 	if _, err := l.run(ctx, v); err != nil {
-		return fmt.Errorf("%w\n%s", err, v.logTail())
+		return fmt.Errorf("%w\n%s", err, v.LogTail())
 	}
-	_, err := usage.Settle(ctx, v.pid(), t.scale.Settle)
+	_, err := usage.Settle(ctx, v.Pid(), t.scale.Settle)
 	return err
 }
 
@@ -182,7 +179,7 @@ func (t *trial) measured(ctx context.Context, preload int, l load) ([]figure, er
 	if err != nil {
 		return nil, err
 	}
-	defer v.stop(syscall.SIGKILL)
+	defer v.Kill()
 	if err := t.warm(ctx, v, l); err != nil {
 		return nil, err
 	}
@@ -195,19 +192,19 @@ func (t *trial) measured(ctx context.Context, preload int, l load) ([]figure, er
 		{metric: "rate", unit: "op/s", value: c.rate()},
 		{metric: "latency p50", unit: "ms", value: stats.Milliseconds(stats.Percentile(c.latencies, 0.5))},
 		{metric: "latency p99", unit: "ms", value: stats.Milliseconds(stats.Percentile(c.latencies, 0.99))},
-	}, v.stop(syscall.SIGTERM)
+	}, v.Stop(syscall.SIGTERM)
 }
 
 // filled starts a server with an empty directory and writes keys.
-func (t *trial) filled(ctx context.Context, keys int) (*server, error) {
-	v, err := start(ctx, t.system, t.data(), t.identity)
+func (t *trial) filled(ctx context.Context, keys int) (*launch.Member, error) {
+	v, err := t.startSingle(ctx)
 	if err != nil {
 		return nil, err
 	}
 	if keys > 0 {
 		if _, err := fillUp(keys).run(ctx, v); err != nil {
-			v.stop(syscall.SIGKILL)
-			return nil, fmt.Errorf("fill: %w\n%s", err, v.logTail())
+			v.Stop(syscall.SIGKILL)
+			return nil, fmt.Errorf("fill: %w\n%s", err, v.LogTail())
 		}
 	}
 	return v, nil

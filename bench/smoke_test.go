@@ -38,12 +38,12 @@ func TestSmoke(t *testing.T) {
 	if peer {
 		s.binary = "not started"
 	}
-	systems, err := bothSystems(s, t.TempDir())
+	systems, err := bothSystems(s)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if peer {
-		systems[0].command = systems[1].command // with another name, which determines the data directory
+		systems[0].Command = systems[1].Command // with another name, which determines the data directory
 	}
 	// This row limits the whole process to one core, so no other row runs beside it.
 	const oneCore = "put-one-core"
@@ -55,15 +55,13 @@ func TestSmoke(t *testing.T) {
 		running.Go(func() error { t.Run(name, test); return nil })
 	}
 	run(faultGroup, func(t *testing.T) {
-		n, err := newNetwork()
-		if err != nil {
+		if err := checkMachine(t.TempDir()); err != nil {
 			t.Skipf("it needs root, and ip and nft (apt install iproute2 nftables): %v", err)
 		}
-		_ = n.namespace.Close()
 		// One row for each way to make a fault. etcd keeps the clients of that member, so it shows the effect.
 		for _, l := range smoke(t, s, systems, "fault-follower-log,fault-follower-cut") {
 			if l.Metric == "served after 3 s" && l.Peer > 90 {
-				t.Errorf("%s: the fault has no effect: %s serves %v %%", l.Row, systems[1].name, l.Peer)
+				t.Errorf("%s: the fault has no effect: %s serves %v %%", l.Row, systems[1].Name, l.Peer)
 			}
 		}
 	})

@@ -7,7 +7,6 @@ import (
 	"math/rand/v2"
 	"path/filepath"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -156,8 +155,8 @@ func space(load spaceLoad) func(context.Context, *trial) ([]figure, error) {
 		if err != nil {
 			return nil, err
 		}
-		defer v.stop(syscall.SIGKILL)
-		conn, err := v.dial()
+		defer v.Kill()
+		conn, err := v.Dial()
 		if err != nil {
 			return nil, err
 		}
@@ -184,8 +183,8 @@ func space(load spaceLoad) func(context.Context, *trial) ([]figure, error) {
 		err = w.run(ctx, pb.NewKVClient(conn), load, spaceTurnover*t.scale.Megabytes*1e6, &bound)
 		took := time.Since(began)
 		ended.Store(true)
-		cpu, cpuErr := usage.CPUTime(v.pid())
-		wrote, wroteErr := usage.WrittenBytes(v.pid())
+		cpu, cpuErr := usage.CPUTime(v.Pid())
+		wrote, wroteErr := usage.WrittenBytes(v.Pid())
 		return []figure{
 			{metric: "store against bound", unit: "x", value: share},
 			{metric: "store, peak", unit: "MB", value: peak / 1e6},

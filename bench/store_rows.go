@@ -13,21 +13,22 @@ import (
 	"google.golang.org/grpc/status"
 
 	"holdfast/bench/usage"
+	"holdfast/internal/testkit/launch"
 )
 
 // alone returns a row that performs one measurement with a filled store.
-func alone(look func(context.Context, *trial, *server, int) ([]figure, error)) func(context.Context, *trial) ([]figure, error) {
+func alone(look func(context.Context, *trial, *launch.Member, int) ([]figure, error)) func(context.Context, *trial) ([]figure, error) {
 	return func(ctx context.Context, t *trial) ([]figure, error) {
 		v, err := t.filled(ctx, t.scale.keys())
 		if err != nil {
 			return nil, err
 		}
-		defer func() { v.stop(syscall.SIGKILL) }()
+		defer v.Kill()
 		figures, err := look(ctx, t, v, t.scale.keys())
 		if err != nil {
 			return nil, err
 		}
-		return figures, v.stop(syscall.SIGTERM)
+		return figures, v.Stop(syscall.SIGTERM)
 	}
 }
 
@@ -36,15 +37,15 @@ func alone(look func(context.Context, *trial, *server, int) ([]figure, error)) f
 const tailPuts = 20_000
 
 // memory measures the memory of a server after the load and after reads of all keys.
-func memory(ctx context.Context, t *trial, v *server, keys int) ([]figure, error) {
+func memory(ctx context.Context, t *trial, v *launch.Member, keys int) ([]figure, error) {
 	// Both systems keep the end of the log in memory, so fill it with small writes.
 	if _, err := overwrites(200, min(keys, tailPuts), keys).run(ctx, v); err != nil {
-		return nil, fmt.Errorf("%w\n%s", err, v.logTail())
+		return nil, fmt.Errorf("%w\n%s", err, v.LogTail())
 	}
-	if _, err := usage.Settle(ctx, v.pid(), t.scale.Settle); err != nil {
+	if _, err := usage.Settle(ctx, v.Pid(), t.scale.Settle); err != nil {
 		return nil, err
 	}
-	loaded, err := usage.ResidentBytes(v.pid())
+	loaded, err := usage.ResidentBytes(v.Pid())
 	if err != nil {
 		return nil, err
 	}
@@ -57,7 +58,7 @@ func memory(ctx context.Context, t *trial, v *server, keys int) ([]figure, error
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
-	read, err := usage.ResidentBytes(v.pid())
+	read, err := usage.ResidentBytes(v.Pid())
 	if err != nil {
 		return nil, err
 	}
@@ -69,11 +70,11 @@ func memory(ctx context.Context, t *trial, v *server, keys int) ([]figure, error
 
 // restart measures the time from the start of the program until a key is read, after a graceful
 // stop and after kill -9 under full write load.
-func restart(ctx context.Context, t *trial, v *server, keys int) ([]figure, error) {
-	if err := v.stop(syscall.SIGTERM); err != nil {
+func restart(ctx context.Context, t *trial, v *launch.Member, keys int) ([]figure, error) {
+	if err := v.Stop(syscall.SIGTERM); err != nil {
 		return nil, err
 	}
-	clean, err := v.again(ctx)
+	clean, err := startAgain(ctx, v)
 	if err != nil {
 		return nil, err
 	}
@@ -89,13 +90,13 @@ func restart(ctx context.Context, t *trial, v *server, keys int) ([]figure, erro
 		return nil, fmt.Errorf("the load ended before the kill: %w", err)
 	case <-time.After(max(t.scale.Reading/12, time.Second)):
 	}
-	if err := v.stop(syscall.SIGKILL); err != nil {
+	if err := v.Stop(syscall.SIGKILL); err != nil {
 		return nil, err
 	}
 	if err := <-ended; err == nil {
 		return nil, errors.New("the load did not notice that the server was killed")
 	}
-	killed, err := v.again(ctx)
+	killed, err := startAgain(ctx, v)
 	if err != nil {
 		return nil, err
 	}
@@ -105,23 +106,12 @@ func restart(ctx context.Context, t *trial, v *server, keys int) ([]figure, erro
 	}, nil
 }
 
-// again starts the program with the same data, and returns the time until it returns an existing
-// key.
-func (v *server) again(ctx context.Context) (time.Duration, error) {
-	began := time.Now()
-	if err := v.exec(); err != nil {
-		return 0, err
-	}
-	_, err := v.answers(ctx, keyOf(0))
-	return time.Since(began), err
-}
-
 // fewKeys is the size of the store with which a large one is compared.
 const fewKeys = 10_000
 
 // growth overwrites random keys in a small store and in the large one, and compares the CPU time of
 // a put, including the background work.
-func growth(ctx context.Context, t *trial, large *server, keys int) ([]figure, error) {
+func growth(ctx context.Context, t *trial, large *launch.Member, keys int) ([]figure, error) {
 	beside := *t
 	beside.dir = filepath.Join(t.dir, "few")
 	if err := os.MkdirAll(beside.dir, 0o700); err != nil {
@@ -131,7 +121,7 @@ func growth(ctx context.Context, t *trial, large *server, keys int) ([]figure, e
 	if err != nil {
 		return nil, err
 	}
-	defer small.stop(syscall.SIGKILL)
+	defer small.Kill()
 	few, err := t.overwritten(ctx, small, fewKeys)
 	if err != nil {
 		return nil, err
@@ -140,7 +130,7 @@ func growth(ctx context.Context, t *trial, large *server, keys int) ([]figure, e
 	if err != nil {
 		return nil, err
 	}
-	resident, err := usage.ResidentBytes(large.pid())
+	resident, err := usage.ResidentBytes(large.Pid())
 	if err != nil {
 		return nil, err
 	}
@@ -153,7 +143,7 @@ func growth(ctx context.Context, t *trial, large *server, keys int) ([]figure, e
 }
 
 // overwritten returns the CPU time of a put in a store after a warm-up.
-func (t *trial) overwritten(ctx context.Context, v *server, keys int) (float64, error) {
+func (t *trial) overwritten(ctx context.Context, v *launch.Member, keys int) (float64, error) {
 	l := overwrites(100, t.scale.Overwrites, keys)
 	if err := t.warm(ctx, v, l); err != nil {
 		return 0, err
@@ -173,26 +163,26 @@ func large(ctx context.Context, t *trial) ([]figure, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer func() { v.stop(syscall.SIGKILL) }()
+	defer v.Kill()
 	loading, cancel := context.WithTimeout(ctx, t.scale.Loading)
 	defer cancel()
 	filled, err := fillInOrder(keys).run(loading, v)
 	if err != nil && ctx.Err() == nil && loading.Err() != nil {
 		return []figure{{metric: loadMetric, unit: "s", value: t.scale.Loading.Seconds(),
-			open: fmt.Sprintf("%s took in %d of %d keys in %v", t.system.name, len(filled.latencies)*keysTogether, keys, t.scale.Loading)}}, nil
+			open: fmt.Sprintf("%s took in %d of %d keys in %v", t.system.Name, len(filled.latencies)*keysTogether, keys, t.scale.Loading)}}, nil
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%w\n%s", err, v.logTail())
+		return nil, fmt.Errorf("%w\n%s", err, v.LogTail())
 	}
 	figures := []figure{{metric: loadMetric, unit: "s", value: filled.wall.Seconds()}}
-	for _, look := range []func(context.Context, *trial, *server, int) ([]figure, error){memory, growth, restart} {
+	for _, look := range []func(context.Context, *trial, *launch.Member, int) ([]figure, error){memory, growth, restart} {
 		some, err := look(ctx, t, v, keys)
 		if err != nil {
 			return nil, err
 		}
 		figures = append(figures, some...)
 	}
-	return figures, v.stop(syscall.SIGTERM)
+	return figures, v.Stop(syscall.SIGTERM)
 }
 
 // loadMetric is the metric for the time to fill a store.

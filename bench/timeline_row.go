@@ -11,6 +11,7 @@ import (
 
 	"holdfast/bench/stats"
 	"holdfast/bench/usage"
+	"holdfast/internal/testkit/launch"
 )
 
 const (
@@ -29,23 +30,23 @@ func latencyOverTime(ctx context.Context, t *trial) ([]figure, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer c.kill()
-	leader, keys := c.members[0], t.scale.Preload
+	defer c.Close()
+	leader, keys := c.Members[0], t.scale.Preload
 	for range 20 { // the history that the compaction removes
 		if _, err := fillUp(keys).run(ctx, leader); err != nil {
-			return nil, fmt.Errorf("%w\n%s", err, leader.logTail())
+			return nil, fmt.Errorf("%w\n%s", err, leader.LogTail())
 		}
 	}
-	old, err := leader.revision(ctx)
+	old, err := currentRevision(ctx, leader)
 	if err != nil {
 		return nil, err
 	}
-	if _, err := usage.SettleAll(ctx, c.pids(), t.scale.Settle); err != nil {
+	if _, err := usage.SettleAll(ctx, c.Pids(), t.scale.Settle); err != nil {
 		return nil, err
 	}
 	var followers []pb.KVClient
-	for _, v := range c.members[1:] {
-		conn, err := v.dial()
+	for _, v := range c.Members[1:] {
+		conn, err := v.Dial()
 		if err != nil {
 			return nil, err
 		}
@@ -66,7 +67,7 @@ func latencyOverTime(ctx context.Context, t *trial) ([]figure, error) {
 	began := time.Now()
 	for n := 0; n < count && ctx.Err() == nil; n++ {
 		due := began.Add(writes.due(n))
-		sleepUntil(due)
+		launch.SleepUntil(due)
 		running.Go(func() {
 			if err := putPatiently(ctx, followers[n%len(followers)], keyOf(n%keys)); err != nil {
 				fail(err)
@@ -84,12 +85,12 @@ func latencyOverTime(ctx context.Context, t *trial) ([]figure, error) {
 		case 2 * count / 3:
 			running.Go(func() {
 				<-compacted // the request would be lost with the leader
-				_ = leader.stop(syscall.SIGKILL)
+				_ = leader.Stop(syscall.SIGKILL)
 			})
 		}
 	}
 	if running.Wait(); ctx.Err() != nil {
-		return nil, fmt.Errorf("%w\n%s", context.Cause(ctx), c.members[1].logTail())
+		return nil, fmt.Errorf("%w\n%s", context.Cause(ctx), c.Members[1].LogTail())
 	}
 	t.record(timeline{noun: "write", load: fmt.Sprintf("%d writes a second", timelineRate), length: t.scale.Timeline,
 		events: []event{{t.scale.Timeline / 3, "compaction"}, {2 * t.scale.Timeline / 3, "leader killed"}}}, latencies)

@@ -12,19 +12,20 @@ import (
 
 	"holdfast/bench/stats"
 	"holdfast/bench/usage"
+	"holdfast/internal/testkit/launch"
 )
 
 // watched opens watches on a server that has settled, and returns the memory for each.
-func (t *trial) watched(ctx context.Context, v *server, requests []*pb.WatchCreateRequest) (*watchers, figure, error) {
+func (t *trial) watched(ctx context.Context, v *launch.Member, requests []*pb.WatchCreateRequest) (*watchers, figure, error) {
 	none := figure{}
-	if _, err := usage.Settle(ctx, v.pid(), t.scale.Settle); err != nil {
+	if _, err := usage.Settle(ctx, v.Pid(), t.scale.Settle); err != nil {
 		return nil, none, err
 	}
-	before, err := usage.ResidentBytes(v.pid())
+	before, err := usage.ResidentBytes(v.Pid())
 	if err != nil {
 		return nil, none, err
 	}
-	w, err := v.watch(ctx, requests, watchersPerStream, true)
+	w, err := openWatchers(ctx, v, requests, watchersPerStream, true)
 	if err != nil {
 		return nil, none, err
 	}
@@ -32,11 +33,11 @@ func (t *trial) watched(ctx context.Context, v *server, requests []*pb.WatchCrea
 		w.close()
 		return nil, none, err
 	}
-	if _, err := usage.Settle(ctx, v.pid(), t.scale.Settle); err != nil {
+	if _, err := usage.Settle(ctx, v.Pid(), t.scale.Settle); err != nil {
 		w.close()
 		return nil, none, err
 	}
-	after, err := usage.ResidentBytes(v.pid())
+	after, err := usage.ResidentBytes(v.Pid())
 	if err != nil {
 		w.close()
 		return nil, none, err
@@ -46,27 +47,27 @@ func (t *trial) watched(ctx context.Context, v *server, requests []*pb.WatchCrea
 
 // fanned performs the load with open watches, and returns the costs of each event. If earlier is
 // not 0, it first performs an earlier load. Only the delays of that load may be measured.
-func (t *trial) fanned(ctx context.Context, v *server, requests []*pb.WatchCreateRequest, earlier, events int, load func(w *watchers, earlier bool) error) ([]figure, error) {
+func (t *trial) fanned(ctx context.Context, v *launch.Member, requests []*pb.WatchCreateRequest, earlier, events int, load func(w *watchers, earlier bool) error) ([]figure, error) {
 	w, memory, err := t.watched(ctx, v, requests)
 	if err != nil {
-		return nil, fmt.Errorf("%w\n%s", err, v.logTail())
+		return nil, fmt.Errorf("%w\n%s", err, v.LogTail())
 	}
 	defer w.close()
 	if earlier > 0 {
 		if err := load(w, true); err != nil {
-			return nil, fmt.Errorf("%w\n%s", err, v.logTail())
+			return nil, fmt.Errorf("%w\n%s", err, v.LogTail())
 		}
 		if err := w.await(earlier); err != nil {
 			return nil, err
 		}
 	}
-	before, err := usage.Settle(ctx, v.pid(), t.scale.Settle)
+	before, err := usage.Settle(ctx, v.Pid(), t.scale.Settle)
 	if err != nil {
 		return nil, err
 	}
-	profiled := t.profiled(ctx, []*server{v})
+	profiled := t.profiled(ctx, []*launch.Member{v})
 	if err := load(w, false); err != nil {
-		return nil, fmt.Errorf("%w\n%s", err, v.logTail())
+		return nil, fmt.Errorf("%w\n%s", err, v.LogTail())
 	}
 	if err := w.await(earlier + events); err != nil {
 		return nil, err
@@ -74,7 +75,7 @@ func (t *trial) fanned(ctx context.Context, v *server, requests []*pb.WatchCreat
 	if err := profiled(); err != nil {
 		return nil, err
 	}
-	after, err := usage.Settle(ctx, v.pid(), t.scale.Settle)
+	after, err := usage.Settle(ctx, v.Pid(), t.scale.Settle)
 	if err != nil {
 		return nil, err
 	}
@@ -84,7 +85,7 @@ func (t *trial) fanned(ctx context.Context, v *server, requests []*pb.WatchCreat
 		memory,
 		{metric: "delay p50", unit: "ms", value: stats.Milliseconds(stats.Percentile(delays, 0.5))},
 		{metric: "delay p99", unit: "ms", value: stats.Milliseconds(stats.Percentile(delays, 0.99))},
-	}, v.stop(syscall.SIGTERM)
+	}, v.Stop(syscall.SIGTERM)
 }
 
 // watchOneKey measures many watchers of one key. Each put waits until all of them have received the
@@ -94,7 +95,7 @@ func watchOneKey(ctx context.Context, t *trial) ([]figure, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer v.stop(syscall.SIGKILL)
+	defer v.Kill()
 	requests := make([]*pb.WatchCreateRequest, t.scale.Watchers)
 	for i := range requests {
 		requests[i] = &pb.WatchCreateRequest{Key: keyOf(0)}
@@ -125,7 +126,7 @@ func watchOwnKeys(ctx context.Context, t *trial) ([]figure, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer v.stop(syscall.SIGKILL)
+	defer v.Kill()
 	requests := make([]*pb.WatchCreateRequest, t.scale.Own)
 	for i := range requests {
 		requests[i] = &pb.WatchCreateRequest{Key: keyOf(i)}
@@ -155,8 +156,8 @@ func catchUp(ctx context.Context, t *trial) ([]figure, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer v.stop(syscall.SIGKILL)
-	before, err := usage.Settle(ctx, v.pid(), t.scale.Settle)
+	defer v.Kill()
+	before, err := usage.Settle(ctx, v.Pid(), t.scale.Settle)
 	if err != nil {
 		return nil, err
 	}
@@ -187,7 +188,7 @@ func catchUp(ctx context.Context, t *trial) ([]figure, error) {
 	defer stop()
 	<-atWork
 	began := time.Now()
-	w, err := v.watch(ctx, requests, 1, false)
+	w, err := openWatchers(ctx, v, requests, 1, false)
 	if err != nil {
 		return nil, err
 	}
@@ -197,12 +198,12 @@ func catchUp(ctx context.Context, t *trial) ([]figure, error) {
 	stop()
 	wait.Wait()
 	if err != nil {
-		return nil, fmt.Errorf("%w\n%s", err, v.logTail())
+		return nil, fmt.Errorf("%w\n%s", err, v.LogTail())
 	}
 	if len(written.latencies) == 0 {
 		return nil, fmt.Errorf("nothing was put beside the watchers: %w", failure)
 	}
-	after, err := usage.Settle(ctx, v.pid(), t.scale.Settle)
+	after, err := usage.Settle(ctx, v.Pid(), t.scale.Settle)
 	if err != nil {
 		return nil, err
 	}
@@ -211,7 +212,7 @@ func catchUp(ctx context.Context, t *trial) ([]figure, error) {
 		{metric: "cpu/event", unit: "µs", value: stats.Microseconds(after-before) / events},
 		{metric: "until caught up", unit: "s", value: took.Seconds()},
 		{metric: "put p99 meanwhile", unit: "ms", value: stats.Milliseconds(stats.Percentile(written.latencies, 0.99))},
-	}, v.stop(syscall.SIGTERM)
+	}, v.Stop(syscall.SIGTERM)
 }
 
 // reconnect measures many watchers with their own keys that reconnect at the same time after they
@@ -221,7 +222,7 @@ func reconnect(ctx context.Context, t *trial) ([]figure, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer v.stop(syscall.SIGKILL)
+	defer v.Kill()
 	// An empty store has revision 1, so the first put has revision 2.
 	const first = 2
 	missed := load{clients: 200, operations: t.scale.Behind, do: func(ctx context.Context, kv api, r *rand.Rand, n int) error {
@@ -229,9 +230,9 @@ func reconnect(ctx context.Context, t *trial) ([]figure, error) {
 		return err
 	}}
 	if _, err := missed.run(ctx, v); err != nil {
-		return nil, fmt.Errorf("%w\n%s", err, v.logTail())
+		return nil, fmt.Errorf("%w\n%s", err, v.LogTail())
 	}
-	before, err := usage.Settle(ctx, v.pid(), t.scale.Settle)
+	before, err := usage.Settle(ctx, v.Pid(), t.scale.Settle)
 	if err != nil {
 		return nil, err
 	}
@@ -240,21 +241,21 @@ func reconnect(ctx context.Context, t *trial) ([]figure, error) {
 		requests[i] = &pb.WatchCreateRequest{Key: keyOf(i), StartRevision: first}
 	}
 	began := time.Now()
-	w, err := v.watch(ctx, requests, watchersPerStream, false)
+	w, err := openWatchers(ctx, v, requests, watchersPerStream, false)
 	if err != nil {
 		return nil, err
 	}
 	defer w.close()
 	if err := w.await(t.scale.Behind); err != nil {
-		return nil, fmt.Errorf("%w\n%s", err, v.logTail())
+		return nil, fmt.Errorf("%w\n%s", err, v.LogTail())
 	}
 	took := time.Since(began)
-	after, err := usage.Settle(ctx, v.pid(), t.scale.Settle)
+	after, err := usage.Settle(ctx, v.Pid(), t.scale.Settle)
 	if err != nil {
 		return nil, err
 	}
 	return []figure{
 		{metric: "until all are live", unit: "s", value: took.Seconds()},
 		{metric: "cpu", unit: "s", value: (after - before).Seconds()},
-	}, v.stop(syscall.SIGTERM)
+	}, v.Stop(syscall.SIGTERM)
 }

@@ -13,6 +13,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"holdfast/internal/testkit/launch"
 )
 
 const (
@@ -52,15 +54,15 @@ func stamp(r *rand.Rand, timed bool) []byte {
 	return v
 }
 
-// watch opens a watch for each request, with perStream on each stream, and does not wait for the
+// openWatchers opens a watch for each request, with perStream on each stream, and does not wait for the
 // answers. If stamps is set, the values are stamps, and it measures delays.
-func (v *server) watch(ctx context.Context, requests []*pb.WatchCreateRequest, perStream int, stamps bool) (*watchers, error) {
+func openWatchers(ctx context.Context, v *launch.Member, requests []*pb.WatchCreateRequest, perStream int, stamps bool) (*watchers, error) {
 	w := &watchers{number: len(requests), enough: make(chan struct{}, 1)}
 	w.ctx, w.failed = context.WithCancelCause(ctx)
 	var conn *grpc.ClientConn
 	for first := 0; first < len(requests); first += perStream {
 		if first/perStream%streamsPerConnection == 0 {
-			opened, err := v.dial()
+			opened, err := v.Dial()
 			if err != nil {
 				w.close()
 				return nil, err
