@@ -3,4 +3,4 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-CARELESS=full go test -C bench -count=1 -v -timeout 1h -run 'TestCarefulClient|TestFloods' .
+CARELESS=full go test -C bench -count=1 -v -timeout 1h -run 'TestCarefulClient|TestFloods' ./rows

@@ -87,7 +87,8 @@ stage_migration() {
 
 stage_bench() {
 	scripts/clients.sh || [ -z "${CI:-}" ]
-	HOLDFAST_BINARY=$binary go_test bench ./...
+	# The clients of one package would lose their leases beside the load of another.
+	HOLDFAST_BINARY=$binary go_test bench -p 1 ./...
 }
 
 stage_packaging() {

@@ -48,8 +48,9 @@ func TestTemplate(t *testing.T) {
 func TestObjects(t *testing.T) {
 	for k, size := range [Kinds]int{430, 10 << 10, 10 << 10, 950} {
 		k := Kind(k)
-		one, again, other := k.Value(nil, 1, time.Hour), k.Value(nil, 1, time.Hour+time.Second), k.Value(nil, 2,
-			time.Hour)
+		one := k.Value(nil, 1, time.Hour)
+		again := k.Value(nil, 1, time.Hour+time.Second)
+		other := k.Value(nil, 2, time.Hour)
 		if len(one) != size || k.ValueBytes() != size {
 			t.Errorf("a %v has %d bytes, want %d", k, len(one), size)
 		}
@@ -77,8 +78,5 @@ func TestObjects(t *testing.T) {
 	}
 	if _, ok := WrittenAt([]byte("k8s\x00123")); ok {
 		t.Error("a cut stamp was taken")
-	}
-	if n := len(watchedPrefixes); n != watchedTypes {
-		t.Errorf("%d types are watched", n)
 	}
 }

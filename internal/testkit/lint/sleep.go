@@ -9,7 +9,7 @@ import (
 
 // sleepers are the test files that may sleep in real time for other reasons than polling, each with its reason.
 var sleepers = map[string]string{
-	"bench/load_test.go":                    "it measures an operation that takes 10 ms",
+	"bench/load/load_test.go":               "it measures an operation that takes 10 ms",
 	"internal/api/grpcserver/waits_test.go": "a client with a real socket pauses for longer than a timeout; a longer pause is as good",
 
 	"internal/cli/admin/archive_test.go":                   onlyInBubbles,

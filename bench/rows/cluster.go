@@ -1,0 +1,51 @@
+package rows
+
+import (
+	"context"
+	"os"
+
+	"holdfast/internal/testkit/launch"
+)
+
+// config describes a cluster with the trial's system, certificates and delays.
+func (t *trial) config(members int) launch.Config {
+	config := launch.Config{Server: t.system.Server, Size: members, Dir: t.dir, TLS: t.identity}
+	config.Hardware.Sync.Min, config.Hardware.RoundTrip.Min = t.shape.syncDelay, t.shape.roundTrip
+	return config
+}
+
+// productionCluster starts members as kubeadm does: clients and members need a certificate. The first member is the leader.
+func (t *trial) productionCluster(ctx context.Context, members int) (c *launch.Cluster, err error) {
+	if t.identity, err = launch.NewTLS(t.dir); err != nil {
+		return nil, err
+	}
+	t.identity.Mutual = true
+	if c, err = launch.StartCluster(ctx, t.config(members)); err != nil {
+		return nil, err
+	}
+	if err := c.LeaderFirst(ctx); err != nil {
+		c.Close()
+		return nil, err
+	}
+	return c, nil
+}
+
+// startSingle starts one member with an empty directory, and waits until it answers.
+func (t *trial) startSingle(ctx context.Context) (*launch.Member, error) {
+	if err := os.RemoveAll(t.data()); err != nil {
+		return nil, err
+	}
+	v, err := launch.NewMember(t.system.Server, t.data())
+	if err != nil {
+		return nil, err
+	}
+	v.TLS = t.identity
+	if err := v.Start(); err != nil {
+		return nil, err
+	}
+	if err := v.Ready(ctx); err != nil {
+		v.Kill()
+		return nil, err
+	}
+	return v, nil
+}

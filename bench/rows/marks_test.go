@@ -1,0 +1,96 @@
+package rows
+
+import (
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"holdfast/bench/systems"
+	"holdfast/internal/testkit/launch"
+)
+
+// TestMarks checks that every mark names a row, and how marks are compared.
+func TestMarks(t *testing.T) {
+	marks, err := readMarks(goalsFile)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, m := range append(marks, bounds(settings{scale: fullScale})...) {
+		if _, err := os.Stat(filepath.Join("..", m.page)); err != nil {
+			t.Error(err)
+		}
+		if _, err := chooseRows(m.Row); err != nil {
+			t.Error(err)
+		}
+	}
+	for _, c := range []struct {
+		mark           mark
+		holdfast, etcd float64
+		want           bool
+	}{
+		{mark{Ratio: 0.5}, 4, 10, true},
+		{mark{Ratio: 0.5}, 6, 10, false},
+		{mark{Ratio: 0.5, Value: 1}, 2, 10, false},
+		{mark{Ratio: 0.5, Value: 1}, 0.9, 10, true},
+		{mark{RatioAtLeast: 3}, 30, 10, true},
+		{mark{RatioAtLeast: 3}, 29, 10, false},
+		{mark{Value: 1.1}, 1.1, 2, true},
+		{mark{Value: 1.1}, 1.2, 2, false},
+		{mark{Rule: singlePutMark}, 0.24, 10, true},
+		{mark{Rule: singlePutMark}, 0.26, 10, false},
+	} {
+		l := line{Holdfast: c.holdfast, Peer: c.etcd, Ratio: c.holdfast / c.etcd}
+		if _, reached := c.mark.hold(l, 0.1); reached != c.want {
+			t.Errorf("%+v with %v against %v: reached %v", c.mark, c.holdfast, c.etcd, reached)
+		}
+	}
+	if _, err := readMarks([]byte(`[{"row":"put-1","rule":"a while"}]`)); err == nil {
+		t.Error("a mark that nobody can hold was taken")
+	}
+}
+
+// A run fails for a broken bound, and neither for a goal nor for what the manual does not promise.
+func TestBoundsFailTheRun(t *testing.T) {
+	for _, c := range []struct {
+		flags, row, metric string
+		ours, theirs       []float64
+		fails              bool
+	}{
+		{"", "fault-leader-cut", "leases kept", []float64{100}, nil, false},
+		{"-with --turn-clients-away=false", "fault-leader-cut", "leases kept", []float64{44}, nil, true},
+		{"-json", "fault-leader-cut", "leases kept", []float64{100, 89, 100}, nil, true},
+		{"", "fault-leader-cut", "leases kept", nil, nil, true},
+		{"", "fault-leader-cut", "served", []float64{93}, nil, true},
+		{"-lasting 6s", "fault-leader-cut", "served", []float64{93}, nil, false},
+		{"-short", "space-hot", "store against bound", []float64{1.01}, nil, true},
+		{"", "put-100", "cpu/op", []float64{90}, []float64{100}, false},
+		{"", "memory", "RSS after reads", []float64{30}, []float64{100}, false},
+		{"", "memory", "RSS after reads", []float64{35}, []float64{100}, true},
+		{"-keys 1000", "memory", "RSS after reads", []float64{35}, []float64{100}, false},
+		{"-peer other", "memory", "RSS after reads", []float64{100}, []float64{100}, false},
+		{"-alone", "memory", "RSS after reads", []float64{100}, nil, false},
+		{"-alone", "memory", "RSS after reads", []float64{2000}, nil, true},
+	} {
+		s, err := parse(strings.Fields(c.flags))
+		if err != nil {
+			t.Fatal(err)
+		}
+		both := []systems.System{{Server: launch.Server{Name: "holdfast"}}, {Server: launch.Server{Name: "etcd"}}}
+		r := newReport(s, "", both)
+		for _, m := range bounds(s) {
+			if m.Row == c.row && m.Metric != c.metric {
+				r.add(c.row, both[0], []figure{{metric: m.Metric, value: m.ValueAtLeast}})
+			}
+		}
+		for i, values := range [][]float64{c.ours, c.theirs} {
+			for _, v := range values {
+				r.add(c.row, both[i], []figure{{metric: c.metric, value: v}})
+			}
+		}
+		if err := r.conclude(io.Discard); (err != nil) != c.fails {
+			t.Errorf("%+v: %v", c, err)
+		}
+	}
+}
