@@ -27,7 +27,7 @@ import (
 //	lost            it has given up its lease
 //	busy, quiet     the watch of that key has got the value "last"
 //
-// A client with one endpoint has the member with the fault. The proxies have all members.
+// A client with one endpoint has the member with the fault, unless that is damaged. The proxies have all members.
 const (
 	callInterval = 500 * time.Millisecond
 	callTimeout  = 5 * time.Second
@@ -148,16 +148,6 @@ func (r *matrixRun) saw(name string, events []*clientv3.Event) {
 	}
 }
 
-// grant returns a new lease with the client's key.
-func (r *matrixRun) grant(ctx context.Context, name string) (clientv3.LeaseID, error) {
-	lease, err := r.judge.Grant(ctx, matrixTTL)
-	if err != nil {
-		return 0, err
-	}
-	_, err = r.judge.Put(ctx, "lease/"+name, "", clientv3.WithLease(lease.ID))
-	return lease.ID, err
-}
-
 // connect returns a clientv3 that is closed when ctx ends.
 func (r *matrixRun) connect(ctx context.Context, endpoints ...string) (*clientv3.Client, error) {
 	config := r.cluster.ClientConfig()
@@ -186,25 +176,11 @@ func (r *matrixRun) startGoClient(ctx context.Context, name string, endpoints ..
 			}
 		}()
 	}
-	lease, err := r.grant(ctx, name)
-	if err != nil {
+	if err := r.holdLeases(ctx, name, client); err != nil {
 		return err
 	}
 	startCalls(ctx, r.log, name, putOrGet(client))
-	return r.keepAlive(ctx, name, client, lease)
-}
-
-// keepAlive keeps a lease alive until ctx ends, and reports if the client gives it up before.
-func (r *matrixRun) keepAlive(ctx context.Context, name string, client *clientv3.Client, lease clientv3.LeaseID) error {
-	renewals, err := client.KeepAlive(ctx, lease)
-	go func() {
-		for range renewals {
-		}
-		if ctx.Err() == nil {
-			fmt.Fprintln(r.log, name, "lost")
-		}
-	}()
-	return err
+	return nil
 }
 
 // startBareClient starts a plain gRPC client that never opens a stream again, like the libraries for C++, Rust and .NET.
@@ -214,7 +190,7 @@ func (r *matrixRun) startBareClient(ctx context.Context, name string, member *la
 		return err
 	}
 	context.AfterFunc(ctx, func() { _ = conn.Close() })
-	lease, grantErr := r.grant(ctx, name)
+	lease, grantErr := r.grant(ctx, leasesOf(name)[0])
 	watch, watchErr := pb.NewWatchClient(conn).Watch(ctx)
 	renewals, err := pb.NewLeaseClient(conn).LeaseKeepAlive(ctx)
 	if err := errors.Join(grantErr, watchErr, err); err != nil {

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"maps"
 	"os"
 	"os/signal"
 	"path/filepath"
@@ -16,7 +15,6 @@ import (
 	"strings"
 	"sync/atomic"
 	"syscall"
-	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -161,57 +159,4 @@ func (m *matrix) runOn(ctx context.Context, s scene, on systems.System) (map[str
 		return nil, fmt.Errorf("%s: %w", on.Name, err)
 	}
 	return result, nil
-}
-
-// A matrixCell is one kind of harm to one client in one scene.
-type matrixCell struct {
-	scene, client string
-	kind          int
-}
-
-// knownCells has the most harm that each of these cells may show without failing the run. They are still printed if
-// they are worse. Design note 0016 gives the reason for each.
-var knownCells = map[matrixCell]int{
-	{"majority-log 15s", "patroni", failedCalls}:             1,
-	{"spent-disk 30s password", "clientv3/one", failedCalls}: 60, // all calls during the fault
-	{"leader-no-receive 15s", "clientv3/one", lostLeases}:    1,
-	{"vanished 15s", "clientv3/all", lostLeases}:             1,
-}
-
-// compareRuns takes the runs of each system. It returns a line for each cell in which the first is worse than another,
-// or with -v for each cell with any harm.
-func (m *matrix) compareRuns(s scene, runs [][]map[string]harm) (lines string, worse int) {
-	for _, client := range slices.Sorted(maps.Keys(runs[0][0])) {
-		for kind, name := range harmNames {
-			counts := make([][]int, len(runs))
-			var figures []string
-			for i := range runs {
-				for _, run := range runs[i] {
-					counts[i] = append(counts[i], run[client][kind])
-				}
-				figures = append(figures, fmt.Sprint(m.compared[i].Name, " ", counts[i]))
-			}
-			verdict := ""
-			if slices.ContainsFunc(counts[1:], func(theirs []int) bool { return isWorse(kind, counts[0], theirs) }) {
-				verdict = "known"
-				if slices.Max(counts[0]) > knownCells[matrixCell{s.String(), client, kind}] {
-					verdict, worse = "WORSE", worse+1
-				}
-			}
-			if verdict != "" || m.verbose && slices.Max(slices.Concat(counts...)) > 0 {
-				lines += fmt.Sprintf("  %-5s  %-23s  %s: %s\n", verdict, client, name, strings.Join(figures, ", "))
-			}
-		}
-	}
-	return lines, worse
-}
-
-// isWorse reports whether Holdfast's median run has more harm than another system's worst. Once calls fail there too,
-// their number depends on the moment of an election, so those of one more second count as scatter.
-func isWorse(kind int, ours, theirs []int) bool {
-	limit := slices.Max(theirs)
-	if kind == failedCalls && limit > 0 {
-		limit += int(time.Second / callInterval)
-	}
-	return slices.Sorted(slices.Values(ours))[len(ours)/2] > limit
 }

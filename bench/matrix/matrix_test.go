@@ -37,7 +37,7 @@ func TestMatrix(t *testing.T) {
 		t.Fatal(err)
 	}
 	m := matrix{compared: []systems.System{ours}, dir: t.TempDir()}
-	scenes, err := chooseScenes("^follower-(log|cut) 2.5s")
+	scenes, err := chooseScenes("^follower-(log|cut) 2.5s|^damaged-store")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -45,11 +45,17 @@ func TestMatrix(t *testing.T) {
 		t.Run(s.String(), func(t *testing.T) {
 			t.Parallel()
 			s.apiserver, s.aftermath, s.patience = false, 0, time.Minute
+			if s.damages { // a cheaper form of the scene
+				s.course.lasts, s.workload = 0, withRecipes
+			}
 			result, err := m.runOn(t.Context(), s, m.compared[0])
 			if err != nil {
 				t.Fatal(err)
 			}
 			for client, h := range result {
+				if h[wrongReads] > 0 {
+					t.Errorf("%s has read damaged data", client)
+				}
 				if h[lostLeases] > 0 || h[deadWatches] > 0 {
 					t.Errorf("%s has lost %d leases and %d watches", client, h[lostLeases], h[deadWatches])
 				}
@@ -68,6 +74,7 @@ func TestWorseCells(t *testing.T) {
 		{failedCalls, []int{42}, []int{40}, false},
 		{failedCalls, []int{45, 0, 50}, []int{40, 30, 20}, true},
 		{lostLeases, []int{1, 0, 0}, []int{0, 0, 0}, false},
+		{wrongReads, []int{0, 0, 1}, []int{1, 1, 1}, true},
 		{deadWatches, []int{2, 0, 2}, []int{1, 0, 0}, true},
 	} {
 		if isWorse(c.kind, c.ours, c.theirs) != c.worse {
@@ -80,7 +87,7 @@ func TestWorseCells(t *testing.T) {
 func TestKnownCells(t *testing.T) {
 	m := matrix{compared: []systems.System{{Server: launch.Server{Name: "holdfast"}},
 		{Server: launch.Server{Name: "etcd"}}}}
-	for known, limit := range knownCells {
+	for known, allowed := range knownCells {
 		scenes, err := chooseScenes("^" + known.scene + "$")
 		if err != nil {
 			t.Fatal(err)
@@ -89,9 +96,20 @@ func TestKnownCells(t *testing.T) {
 		if lines, worse := m.compareRuns(scenes[0], runs); worse != 2 || strings.Count(lines, "known") != 1 {
 			t.Errorf("%v: %d cells are worse:\n%s", known, worse, lines)
 		}
-		runs[0][0][known.client] = harm{limit + 1, limit + 1, limit + 1}
-		if lines, worse := m.compareRuns(scenes[0], runs); worse != 3 {
-			t.Errorf("%v above its limit: %d cells are worse:\n%s", known, worse, lines)
+		greatest := harm{
+			failedCalls: int(scenes[0].course.lasts / callInterval),
+			lostLeases:  len(leasesOf(known.client)),
+		}
+		for _, c := range []struct{ ours, theirs int }{
+			{allowed.excess + 1, 0},
+			{allowed.most + 1, max(0, allowed.most-3)},
+			{greatest[known.kind], 0},
+		} {
+			runs[0][0][known.client] = harm{c.ours, c.ours, c.ours}
+			runs[1][0][known.client] = harm{c.theirs, c.theirs, c.theirs}
+			if lines, worse := m.compareRuns(scenes[0], runs); worse != 3 {
+				t.Errorf("%v with %+v: %d cells are worse:\n%s", known, c, worse, lines)
+			}
 		}
 	}
 }

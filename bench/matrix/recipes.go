@@ -87,7 +87,11 @@ func (r *matrixRun) newClients(ctx context.Context, _ *clientv3.Client) (recipeS
 		if err != nil {
 			return err
 		}
-		return r.keepAlive(ctx, newcomers, client, lease.ID)
+		renewals, err := client.KeepAlive(ctx, lease.ID)
+		if err == nil {
+			go r.reportLoss(ctx, newcomers, renewals)
+		}
+		return err
 	}, nil
 }
 

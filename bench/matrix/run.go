@@ -24,6 +24,7 @@ type scene struct {
 	course    course
 	workload  clientSet
 	spends    bool          // a client writes more than the full disk has left
+	damages   bool          // the fault damages a file
 	apiserver bool          // kube-apiserver is among the clients
 	aftermath time.Duration // from the end of the fault to the count of leases
 	patience  time.Duration // how long a watch may take for the last event
@@ -58,9 +59,10 @@ const (
 	failedCalls = iota
 	lostLeases
 	deadWatches // ended or silent
+	wrongReads  // of a damaged member
 )
 
-var harmNames = [...]string{"failed calls", "lost leases", "dead watches"}
+var harmNames = [...]string{"failed calls", "lost leases", "dead watches", "wrong reads"}
 
 // storedKeys is the number of keys that are written before a fault of the store.
 const storedKeys = 2000
@@ -74,7 +76,7 @@ type matrixRun struct {
 	cluster  *launch.Cluster
 	programs []func()         // each kills a proxy or a client
 	judge    *clientv3.Client // of a member without the fault, if there is one
-	hit      *launch.Member   // the member with the fault
+	hit      *launch.Member   // the member of the clients with one endpoint
 	clients  []string         // those with a lasting lease and watches
 	user     string           // as whom new clients log in; "" without authentication
 	log      *os.File
@@ -118,6 +120,10 @@ func (s scene) run(ctx context.Context, on launch.Server, dir, holdfast string) 
 func (r *matrixRun) prepare(ctx context.Context, s scene, holdfast string) (err error) {
 	members := r.cluster.Members
 	r.hit = members[s.fault.Hits]
+	if s.damages {
+		// The damaged member is replaced on every system, so a client with no other endpoint would show nothing.
+		r.hit = members[0]
+	}
 	if r.judge, err = r.connect(ctx, members[len(members)-1].Client); err == nil && s.apiserver {
 		err = r.startAPIServer(ctx, r.hit)
 	}
@@ -138,7 +144,8 @@ func (r *matrixRun) prepare(ctx context.Context, s scene, holdfast string) (err 
 		return fmt.Errorf("not all clients have started; their lines begin with %v", r.said())
 	}
 	put, err := r.judge.Put(ctx, "busy", "")
-	if err == nil {
+	// A damaged member ends on every system. After a compaction, that would cancel each quiet watch that is there.
+	if err == nil && !s.damages {
 		_, err = r.judge.Compact(ctx, put.Header.Revision, clientv3.WithCompactPhysical())
 	}
 	go every(ctx, callInterval, func(n int) {
@@ -163,8 +170,12 @@ func (r *matrixRun) play(ctx context.Context, s scene) error {
 		if s.spends {
 			go r.spendDisk(ctx)
 		}
-		pause(ctx, s.course.lasts)
-		if err := heal(); err != nil {
+		over := time.Now().Add(s.course.lasts)
+		if s.damages {
+			err = r.readDamaged(ctx, r.cluster.Members[s.fault.Hits])
+		}
+		pause(ctx, time.Until(over))
+		if err := errors.Join(err, heal()); err != nil {
 			return err
 		}
 		pause(ctx, flapPause)
@@ -195,18 +206,18 @@ func (r *matrixRun) count(ctx context.Context, s scene, before map[string]int) (
 	r.await(ctx, s.patience, watchedKeys...)
 	result, last := map[string]harm{}, r.said()
 	for _, name := range r.clients {
-		leased, err := r.judge.Get(ctx, "lease/"+name)
+		lost, err := r.countLostLeases(ctx, name, last)
 		if err != nil {
 			return nil, err
 		}
-		h := harm{failedCalls: failed(name)}
-		if leased.Count == 0 || last[name+" lost"] > 0 {
-			h[lostLeases]++
-		}
+		h := harm{failedCalls: failed(name), lostLeases: lost}
 		for _, key := range watchedKeys {
 			if last[name+" "+key] == 0 {
 				h[deadWatches]++
 			}
+		}
+		if s.damages && name == neverReconnects {
+			h[deadWatches] = 0
 		}
 		result[name] = h
 	}
@@ -217,6 +228,9 @@ func (r *matrixRun) count(ctx context.Context, s scene, before map[string]int) (
 			}
 			result[p.name] = harm{failedCalls: failed(p.name), lostLeases: last[p.name+" lost"]}
 		}
+	}
+	if s.damages {
+		result[damageReader] = harm{wrongReads: last[damageReader+" wrong"]}
 	}
 	if s.apiserver {
 		result[apiserverClient] = harm{failedCalls: failed(apiserverClient)}

@@ -20,6 +20,9 @@ const (
 // recipeFaults are the faults of the rows that also happen to the recipes.
 var recipeFaults = []string{"follower-log", "leader-log", "follower-cut"}
 
+// damageFaults damage the store of a follower, while it runs or while it is stopped.
+var damageFaults = []string{"damaged-store", "damaged-restart"}
+
 // spentDisk names the scenes in which a full disk is used up.
 const spentDisk = "spent-disk"
 
@@ -28,6 +31,7 @@ func allScenes() (scenes []scene) {
 	add := func(f launch.Fault, c course, workloads ...clientSet) {
 		for _, w := range workloads {
 			s := scene{fault: f, course: c, workload: w, spends: f.Name == spentDisk}
+			s.damages = slices.Contains(damageFaults, f.Name)
 			s.aftermath, s.patience = (matrixTTL+2)*time.Second, 10*time.Second
 			s.apiserver = slices.Contains(apiserverScenes, s.String())
 			scenes = append(scenes, s)
@@ -47,5 +51,9 @@ func allScenes() (scenes []scene) {
 	spent := faults.Named("full-disk")[0]
 	spent.Name = spentDisk
 	add(spent, course{"30s", 30 * time.Second, 1}, withRecipes, withPassword)
+	for _, f := range faults.Named(damageFaults...) {
+		f.ColdStore = true // gives the reader its keys
+		add(f, longCourse, libraries)
+	}
 	return scenes
 }

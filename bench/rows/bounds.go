@@ -29,6 +29,9 @@ func bounds(s settings) []mark {
 	b.addSizes(s)
 	b.addComparisons(s)
 	b.addFaults(s)
+	for _, flood := range []string{"many lists", "JSON lists", "large JSON bodies", "wrong passwords"} {
+		b.add(performancePage, true, mark{Row: "careful", Metric: "beside " + flood, Value: 150})
+	}
 	return b
 }
 

@@ -1,4 +1,4 @@
-// npm's etcd3 in the matrix. matrix_clients.go describes what it does and prints. The argument is a member's address.
+// npm's etcd3 in the matrix. ../clients.go describes what it does and prints. The argument is a member's address.
 const { randomBytes } = require('node:crypto');
 const { Etcd3 } = require('etcd3');
 

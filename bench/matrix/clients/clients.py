@@ -1,4 +1,4 @@
-"""The Python clients of the matrix. matrix_clients.go describes what each does and prints.
+"""The Python clients of the matrix. ../clients.go describes what each does and prints.
 
 The arguments are the addresses of the member with the fault, of nginx and of grpc-proxy.
 """
