@@ -24,18 +24,6 @@ func SyncDir(fs vfs.FS, dir string) error {
 	return nil
 }
 
-// CreatePrivate creates a file that only its owner can read, for data with values or password hashes.
-func CreatePrivate(fs vfs.FS, path string) (vfs.File, error) {
-	f, err := fs.Create(path, vfs.WriteCategoryUnspecified)
-	if err != nil || !OnDisk(fs) {
-		return f, err
-	}
-	if err := chmod(fs, path, 0o600); err != nil {
-		return nil, errors.Join(err, f.Close())
-	}
-	return f, nil
-}
-
 // OnDisk reports whether fs is the file system of the operating system. Others have no permissions.
 func OnDisk(fs vfs.FS) bool { return vfs.Root(fs) == vfs.Default }
 
@@ -91,14 +79,14 @@ func MakeDir(fs vfs.FS, dir string) error {
 		return err
 	}
 	for _, parent := range parents {
-		if err := SyncDir(fs, parent); err != nil && (statErr != nil || !cannotSync(err)) {
+		if err := SyncDir(fs, parent); err != nil && (statErr != nil || !isRefusal(err)) {
 			return err
 		}
 	}
 	return nil
 }
 
-// cannotSync reports whether err means that the directory cannot be synced at all, and not that the disk has failed.
-func cannotSync(err error) bool {
+// isRefusal reports whether err means that the file system does not allow a call, and not that the disk has failed.
+func isRefusal(err error) bool {
 	return oserror.IsPermission(err) || errors.Is(err, syscall.EINVAL) || errors.Is(err, syscall.EROFS) || errors.Is(err, errors.ErrUnsupported)
 }

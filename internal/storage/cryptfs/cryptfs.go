@@ -130,7 +130,7 @@ func (fs *fileSystem) cipherOf(header []byte) cipher.Block {
 }
 
 func (*fileSystem) OpenReadWrite(name string, _ vfs.DiskWriteCategory, _ ...vfs.OpenOption) (vfs.File, error) {
-	return nil, fmt.Errorf("open %s: %w", name, ErrOverwrite)
+	return nil, fmt.Errorf("open %s: %w: %w", name, errors.ErrUnsupported, ErrOverwrite)
 }
 
 func (*fileSystem) ReuseForWrite(name, _ string, _ vfs.DiskWriteCategory) (vfs.File, error) {
