@@ -2,6 +2,8 @@ package objstore
 
 import (
 	"cmp"
+	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"os"
@@ -12,55 +14,52 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 )
 
-const credentialsTimeout = 15 * time.Second
+// The time limits of one request for credentials, and of all requests and programs that one renewal needs.
+const (
+	credentialsTimeout = 15 * time.Second
+	renewalTimeout     = time.Minute
+)
 
-// credentialChain finds credentials where tools for S3 look: the AWS_ variables, the shared file, the role of the pod or
-// container, and the role of the machine. They are renewed when they end.
+// The variables that name the role of a service account, a pod or a container, in their order of precedence.
+const (
+	webIdentityVariable       = "AWS_WEB_IDENTITY_TOKEN_FILE"
+	containerRelativeVariable = "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"
+	containerFullVariable     = "AWS_CONTAINER_CREDENTIALS_FULL_URI"
+)
+
+// credentialChain finds credentials where tools for S3 look: the AWS_ variables, a profile, the role of the pod or
+// container, and the role of the machine. The settings alone choose the source. If that source fails, no other is
+// tried, because requests would then run under an identity that the user has not asked for.
 type credentialChain struct {
-	credentials.Chain                  // the variables and the file
-	role              *credentials.IAM // nil if there is none to ask for
-	roleRequired      bool             // the environment names the role, so a failure is an error
-	fromRole          bool
-	unsignedReason    atomic.Pointer[string] // why requests are not signed; nil while they are
+	credentials.Expiry // credentials without an end are read again for each request, so files can be replaced
+
+	client         *http.Client
+	region         string                 // of the bucket; may be empty
+	unsignedReason atomic.Pointer[string] // why requests are not signed; nil while they are
 }
 
-func newCredentialChain(transport http.RoundTripper) *credentialChain {
-	s := &credentialChain{Chain: credentials.Chain{Providers: []credentials.Provider{&credentials.EnvAWS{}, &credentials.FileAWSCredentials{}}}}
-	role := &credentials.IAM{Client: &http.Client{Transport: transport, Timeout: credentialsTimeout}}
-	switch {
-	case os.Getenv("AWS_WEB_IDENTITY_TOKEN_FILE") != "":
-		s.role, s.roleRequired, role.Endpoint = role, true, os.Getenv("AWS_ENDPOINT_URL_STS")
-	case cmp.Or(os.Getenv("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"), os.Getenv("AWS_CONTAINER_CREDENTIALS_FULL_URI")) != "":
-		s.role, s.roleRequired = role, true
-	case !strings.EqualFold(os.Getenv("AWS_EC2_METADATA_DISABLED"), "true"):
-		s.role, role.Endpoint = role, strings.TrimRight(os.Getenv("AWS_EC2_METADATA_SERVICE_ENDPOINT"), "/")
-	}
-	return s
+func newCredentialChain(transport http.RoundTripper, region string) *credentialChain {
+	return &credentialChain{client: &http.Client{Transport: transport, Timeout: credentialsTimeout}, region: region}
 }
 
-// RetrieveWithCredContext implements credentials.Provider. Without any credentials requests are not signed, which is
-// enough for a public bucket.
+// RetrieveWithCredContext implements credentials.Provider.
 func (s *credentialChain) RetrieveWithCredContext(c *credentials.CredContext) (credentials.Value, error) {
-	value, err := s.Chain.RetrieveWithCredContext(c)
-	s.fromRole = false
-	if err != nil || !value.SignerType.IsAnonymous() {
+	ctx := context.Background()
+	if c != nil && c.Context != nil {
+		ctx = c.Context
+	}
+	ctx, cancel := context.WithTimeout(ctx, renewalTimeout)
+	defer cancel()
+	source, value, err := s.fromNamedSource(ctx)
+	if source == "" {
+		value = s.fromMachineOrNone(ctx)
+	} else if err = cmp.Or(err, checkKeys(value)); err != nil {
+		return credentials.Value{}, fmt.Errorf("get the credentials of %s: %w", source, err)
+	}
+	if !value.SignerType.IsAnonymous() {
 		s.unsignedReason.Store(nil)
-		return value, err
 	}
-	why := "no credentials are in the AWS_ variables or the shared file"
-	if s.role != nil {
-		ofRole, err := s.role.RetrieveWithCredContext(c)
-		if err == nil {
-			s.fromRole = true
-			s.unsignedReason.Store(nil)
-			return ofRole, nil
-		}
-		if s.roleRequired {
-			return value, fmt.Errorf("get the credentials of the pod or container: %w", err)
-		}
-		why += ", and the machine has none: " + err.Error()
-	}
-	s.unsignedReason.Store(&why)
+	s.SetExpiration(value.Expiration, credentials.DefaultExpiryWindow)
 	return value, nil
 }
 
@@ -69,10 +68,88 @@ func (s *credentialChain) Retrieve() (credentials.Value, error) {
 	return s.RetrieveWithCredContext(nil)
 }
 
-// IsExpired implements credentials.Provider.
-func (s *credentialChain) IsExpired() bool {
-	if s.fromRole {
-		return s.role.IsExpired()
+// fromNamedSource asks the first source that the user has named. source describes it, and is empty if there is none.
+func (s *credentialChain) fromNamedSource(ctx context.Context) (source string, value credentials.Value, err error) {
+	chosen := cmp.Or(os.Getenv("AWS_PROFILE"), os.Getenv("AWS_DEFAULT_PROFILE"))
+	name := cmp.Or(chosen, "default")
+	files, err := readSharedFiles(chosen != "")
+	// Keys in the variables come first, unless the chosen profile is to assume its role with them.
+	forRole := err == nil && files.profiles[chosen]["credential_source"] == "Environment"
+	if value = fromVariables(); !forRole && (value.AccessKeyID != "" || value.SecretAccessKey != "") {
+		return "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY", value, nil
 	}
-	return s.unsignedReason.Load() != nil || s.Chain.IsExpired()
+	source = fmt.Sprintf("the AWS profile %q", name)
+	if err != nil {
+		return source, value, err
+	}
+	if chosen != "" || files.profiles[name].namesCredentials() {
+		value, err = s.fromProfile(ctx, files, name, nil)
+		return source, value, err
+	}
+	if variable := roleVariable(); variable != "" {
+		value, err = s.fromPlatform(ctx)
+		return "the pod or container (" + variable + ")", value, err
+	}
+	if os.Getenv("AWS_ROLE_ARN") != "" {
+		return "AWS_ROLE_ARN", value, errors.New(webIdentityVariable + " is not set")
+	}
+	if path := os.Getenv(credentialsFileVariable); path != "" {
+		if _, err := os.Stat(path); err != nil {
+			return credentialsFileVariable, value, err
+		}
+	}
+	return "", value, nil
+}
+
+// fromMachineOrNone returns the role of the machine. Without one requests are not signed, which is enough for a public
+// bucket.
+func (s *credentialChain) fromMachineOrNone(ctx context.Context) credentials.Value {
+	value, err := s.fromPlatform(ctx)
+	if err == nil {
+		return value
+	}
+	why := "no credentials are in the AWS_ variables or the shared file, and the machine has none: " + err.Error()
+	s.unsignedReason.Store(&why)
+	return credentials.Value{SignerType: credentials.SignatureAnonymous}
+}
+
+// fromPlatform returns the role that roleVariable names, or else that of the machine.
+func (s *credentialChain) fromPlatform(ctx context.Context) (credentials.Value, error) {
+	role := &credentials.IAM{Client: s.client} // it reads the same variables
+	switch roleVariable() {
+	case webIdentityVariable:
+		role.Endpoint = os.Getenv("AWS_ENDPOINT_URL_STS")
+	case "":
+		if strings.EqualFold(os.Getenv("AWS_EC2_METADATA_DISABLED"), "true") {
+			return credentials.Value{}, errors.New("AWS_EC2_METADATA_DISABLED is true")
+		}
+		role.Endpoint = strings.TrimRight(os.Getenv("AWS_EC2_METADATA_SERVICE_ENDPOINT"), "/")
+	}
+	return role.RetrieveWithCredContext(&credentials.CredContext{Context: ctx})
+}
+
+// roleVariable returns the variable that names the role of a service account, pod or container, or "".
+func roleVariable() string {
+	for _, name := range []string{webIdentityVariable, containerRelativeVariable, containerFullVariable} {
+		if os.Getenv(name) != "" {
+			return name
+		}
+	}
+	return ""
+}
+
+func fromVariables() credentials.Value {
+	value, _ := new(credentials.EnvAWS).RetrieveWithCredContext(nil) // it never fails
+	return value
+}
+
+// checkKeys refuses incomplete credentials, with which the library would send unsigned requests.
+func checkKeys(value credentials.Value) error {
+	switch {
+	case value.AccessKeyID == "":
+		return errors.New("the access key id is missing")
+	case value.SecretAccessKey == "":
+		return errors.New("the secret access key is missing")
+	}
+	return nil
 }

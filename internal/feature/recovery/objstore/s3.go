@@ -57,7 +57,8 @@ func openS3(u *url.URL) (Store, error) {
 	if u.Host == "" || u.User != nil {
 		return nil, errors.New("it must be s3://bucket/prefix, without a user")
 	}
-	endpoint := cmp.Or(os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"), "https://s3.amazonaws.com")
+	inVariable := cmp.Or(os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"))
+	endpoint := cmp.Or(inVariable, "https://s3.amazonaws.com")
 	if settings.Has("endpoint") {
 		endpoint = settings.Get("endpoint")
 	}
@@ -74,7 +75,7 @@ func openS3(u *url.URL) (Store, error) {
 		return nil, err
 	}
 	transport.ResponseHeaderTimeout = 0 // it would count while the request is still in buffers; see watchdog
-	b := &s3Store{name: u.Host, credentials: newCredentialChain(transport), part: s3Part, pause: firstPause}
+	b := &s3Store{name: u.Host, credentials: newCredentialChain(transport, region), part: s3Part, pause: firstPause}
 	if prefix := strings.Trim(u.Path, "/"); prefix != "" {
 		b.prefix = prefix + "/"
 	}
@@ -89,7 +90,14 @@ func openS3(u *url.URL) (Store, error) {
 		Transport:  checkedTransport{transport},
 		MaxRetries: 1, // see retry
 	})
-	return b, err
+	if err != nil {
+		return nil, err
+	}
+	if inVariable != "" || settings.Has("endpoint") {
+		// The library would use the dual-stack name of an Amazon endpoint, which a private network may not serve.
+		b.client.SetS3EnableDualstack(strings.Contains(at.Host, "dualstack."))
+	}
+	return b, nil
 }
 
 // encryption returns how the store is asked to encrypt objects. The settings are named as in Amazon's command line.

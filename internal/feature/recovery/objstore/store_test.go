@@ -12,7 +12,6 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
@@ -68,7 +67,7 @@ func newTestStore(t *testing.T) *testStore {
 			t.Setenv(name, "")
 		}
 	}
-	none := filepath.Join(t.TempDir(), "none")
+	none := os.DevNull
 	for name, value := range map[string]string{"AWS_ACCESS_KEY_ID": "test", "AWS_SECRET_ACCESS_KEY": "secret", "AWS_SHARED_CREDENTIALS_FILE": none, "AWS_CONFIG_FILE": none,
 		"AWS_EC2_METADATA_DISABLED": "true", "AWS_EC2_METADATA_SERVICE_ENDPOINT": s.url, "AWS_ENDPOINT_URL_STS": s.url} {
 		t.Setenv(name, value)
