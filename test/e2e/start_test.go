@@ -254,7 +254,13 @@ func TestRefusals(t *testing.T) {
 		make func(dir string) error
 		says []string
 	}{
-		{"of etcd", func(dir string) error { return os.MkdirAll(filepath.Join(dir, "member", "snap"), 0o700) }, []string{"etcd", "--data-dir"}},
+		{"of etcd", func(dir string) error {
+			snap := filepath.Join(dir, "member", "snap")
+			if err := os.MkdirAll(snap, 0o700); err != nil {
+				return err
+			}
+			return os.WriteFile(filepath.Join(snap, "db"), nil, 0o600)
+		}, []string{"etcd", "--data-dir"}},
 		{"newer", func(dir string) error {
 			return errors.Join(os.CopyFS(dir, os.DirFS(s.DataDir())), edit(filepath.Join(dir, "FORMAT"), "format 1", "format 2"))
 		}, []string{"newer"}},

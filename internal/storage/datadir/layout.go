@@ -18,6 +18,7 @@ import (
 const (
 	memberName = "member" // the folder of the nested layout, or the guard of the flat one
 	snapName   = "snap"   // in the nested layout, the folder of the guard
+	walName    = "wal"    // the folder of etcd's log
 )
 
 // GuardText is the content of the guard: the file that makes etcd fail in the directory (D6). It
@@ -35,8 +36,8 @@ type Contents struct {
 }
 
 // Survey returns whose data the directory at root has, and changes nothing. Holdfast's files are in root (flat) or in
-// root/member (nested). etcd is recognised by member/wal or member/snap, unless member/snap/db is the placeholder
-// (guard) with which Holdfast keeps etcd out.
+// root/member (nested). etcd is recognised by files in member/wal or member/snap, unless member/snap/db is the
+// placeholder (guard) with which Holdfast keeps etcd out.
 func Survey(fs vfs.FS, root string) (c Contents, err error) {
 	names, err := listIfExists(fs, root)
 	if err != nil {
@@ -57,7 +58,10 @@ func Survey(fs vfs.FS, root string) (c Contents, err error) {
 	if names, err = listIfExists(fs, member); err != nil {
 		return c, err
 	}
-	c.Nested, c.Etcd = slices.ContainsFunc(names, isMemberData), slices.Contains(names, "wal")
+	if names, err = withoutEmptyEtcdFolders(fs, member, names); err != nil {
+		return c, err
+	}
+	c.Nested, c.Etcd = slices.ContainsFunc(names, isMemberData), slices.Contains(names, walName)
 	if c.Etcd || !slices.Contains(names, snapName) {
 		return c, nil
 	}
@@ -71,6 +75,25 @@ func Survey(fs vfs.FS, root string) (c Contents, err error) {
 		c.Nested, c.Etcd = c.Nested || guard, !guard
 	}
 	return c, nil
+}
+
+// withoutEmptyEtcdFolders returns names, the entries of dir, without wal and snap if these are empty folders. Launchers
+// create them in advance, or mount a volume there, so they are nobody's data.
+func withoutEmptyEtcdFolders(fs vfs.FS, dir string, names []string) (rest []string, err error) {
+	for _, name := range names {
+		if name == walName || name == snapName {
+			inside, err := fs.List(fs.PathJoin(dir, name))
+			switch {
+			case oserror.IsNotExist(err), isNotDirectory(err): // a file, or a link to a missing disk, may be data
+			case err != nil:
+				return nil, fmt.Errorf("check the data directory %s: %w", dir, err)
+			case len(inside) == 0, slices.Equal(inside, []string{"lost+found"}):
+				continue
+			}
+		}
+		rest = append(rest, name)
+	}
+	return rest, nil
 }
 
 // Locate returns the directory with the files of the member whose data directory is root. nested
@@ -159,6 +182,9 @@ func (d *Dir) writeGuard() error {
 	case err == nil && !info.IsDir():
 		return nil
 	case err == nil: // only an empty folder can be removed
+		for _, inside := range []string{walName, snapName} {
+			_ = d.fs.Remove(d.fs.PathJoin(d.join(name), inside)) // if it stays, the next call fails
+		}
 		if err := d.fs.Remove(d.join(name)); err != nil {
 			return fmt.Errorf("replace the folder %s by a file: %w", d.join(name), err)
 		}

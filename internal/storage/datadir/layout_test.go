@@ -73,6 +73,45 @@ func TestGuardIsNotForeign(t *testing.T) {
 	}
 }
 
+// Empty folders that a launcher makes for etcd prevent no start, whether they come before or after the member's data.
+// With a file in them they are etcd's data.
+func TestEmptyFoldersOfEtcd(t *testing.T) {
+	for _, folders := range [][]string{{"wal"}, {"wal", "snap"}, {"wal/lost+found"}} {
+		for _, nested := range []bool{false, true} {
+			fs := vfs.NewMem()
+			for range 2 {
+				for _, folder := range folders {
+					if err := fs.MkdirAll(root+"/member/"+folder, 0o700); err != nil {
+						t.Fatal(err)
+					}
+				}
+				if err := createWith(fs, root, Options{Nested: nested}); err != nil {
+					t.Fatalf("%q: %v", folders, err)
+				}
+			}
+			d, err := Open(fs, root, Options{})
+			if err != nil {
+				t.Fatal(err)
+			}
+			if guarded, _ := isGuard(fs, root+"/member/snap/db"); !guarded || d.Fresh() || len(d.Warnings()) > 0 {
+				t.Errorf("%q: guard %v, fresh %v, warnings %q", folders, guarded, d.Fresh(), d.Warnings())
+			}
+			mustClose(t, d)
+			mustWrite(t, fs, root+"/member/wal/0.wal", "")
+			if c, err := Survey(fs, root); err != nil || !c.Etcd {
+				t.Errorf("%q with a log: %+v, %v", folders, c, err)
+			}
+		}
+	}
+
+	fs := vfs.NewMem()
+	err := errors.Join(createWith(fs, root, Options{}), fs.Remove(root+"/member"),
+		fs.MkdirAll(root+"/member/wal", 0o700), createWith(fs, root, Options{}))
+	if guarded, _ := isGuard(fs, root+"/member"); err != nil || !guarded {
+		t.Errorf("in the place of a flat directory's guard: guard %v, %v", guarded, err)
+	}
+}
+
 func TestLayoutRefusals(t *testing.T) {
 	must := func(err error) {
 		t.Helper()

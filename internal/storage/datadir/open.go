@@ -128,6 +128,11 @@ func (d *Dir) load() error {
 	if err != nil {
 		return fmt.Errorf("list the data directory %s: %w", d.path, err)
 	}
+	if d.Nested() {
+		if names, err = withoutEmptyEtcdFolders(d.fs, d.path, names); err != nil {
+			return err
+		}
+	}
 	slices.Sort(names)
 	d.warnOfForeign(names)
 	has := func(name string) bool { return slices.Contains(names, name) }
