@@ -56,6 +56,8 @@ type Config struct {
 	PeersFile string
 	// PeersRemoveAfter is how long a member must be unlisted and silent before it is removed.
 	PeersRemoveAfter time.Duration
+	// NewAddresses says that the peer URLs in the settings replace those that the cluster has recorded.
+	NewAddresses bool
 
 	// DiscoverySRV is a DNS domain with SRV records for the first members. DiscoverySRVName is a
 	// part of the names of the records.

@@ -21,6 +21,10 @@ func (c *Config) holdfastSettings() []Setting {
 			help("A file with the list of --peers: items on lines or between commas, and comments after #. It is read again when it changes."),
 		duration(&c.PeersRemoveAfter, "peers-remove-after", "5m0s").lasting(time.Second, 10000*time.Hour).
 			help("How long a member must be both missing from the list of --peers and unreachable before the leader removes it."),
+		boolean(&c.NewAddresses, "new-addresses", "false").
+			help("Set it on all members after machines have got new addresses. The member looks for the others at "+
+				"the URLs in --peers or --initial-cluster, and the cluster records its own new peer URL. No write "+
+				"is lost. Remove it afterwards, or a copy of the member's disk could take the member's place."),
 		duration(&c.ShutdownDelay, "shutdown-delay", "0s").lasting(0, 10*time.Minute).
 			help("How long the member continues to serve after SIGTERM, so that Kubernetes can first take it out of its Service. The time that the member gets to stop must be at least 6 seconds longer."),
 		boolean(&c.AutoPromoteLearners, "auto-promote-learners", "false").

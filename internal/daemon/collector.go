@@ -1,6 +1,8 @@
 package daemon
 
 import (
+	"strings"
+
 	"holdfast/internal/lib/directory"
 	"holdfast/internal/lib/metric"
 )
@@ -25,6 +27,10 @@ func (m *Member) reportMetrics(r metric.Report) {
 	if usage, err := directory.Usage(m.fs, c.DataDir); err == nil {
 		r.Gauge("holdfast_disk_free_bytes", "Free bytes on the file system of the data directory.", float64(usage.AvailBytes))
 		r.Gauge("holdfast_disk_total_bytes", "Size in bytes of the file system of the data directory.", float64(usage.TotalBytes))
+	}
+	if m.outdatedPeerURLs() != nil {
+		r.Gauge("holdfast_peer_urls_unrecorded", "1 if the cluster lists this member at other peer URLs than these.",
+			1, "urls", strings.Join(m.configuredPeerURLs(), ","))
 	}
 	foreign := func(to string, is bool) {
 		r.Gauge("holdfast_peer_foreign", "1 for a member id or a listed peer URL at which a member of another cluster answers, else 0.", metric.Bool(is), "To", to)

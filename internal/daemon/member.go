@@ -303,6 +303,9 @@ func (m *Member) startCore(ctx context.Context) error {
 	m.clientPorts.openProbes() // those with --auto-tls have their certificate only now
 	// The transport must receive messages before the node runs, and the node must run before clients can connect.
 	m.transport.SetHandler(&m.node.Peers)
+	if err := m.startAddressChange(); err != nil {
+		return err
+	}
 	m.peerPorts.serve(m.transport, m.node.Fail)
 	if err := m.core.Start(ctx, m.fail); err != nil {
 		return err

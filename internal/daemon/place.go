@@ -115,7 +115,9 @@ func (pl *place) findItem(ctx context.Context, peers []config.Peer) (config.Peer
 	case len(mine) > 1:
 		return config.Peer{}, fmt.Errorf("several listed members are on this machine: choose this one with --name (%s)", strings.Join(names, ", "))
 	}
-	err := fmt.Errorf("this member is not in the list: no entry has its name or one of its addresses; add it, or choose its entry with --name (%s)", strings.Join(all, ", "))
+	err := fmt.Errorf("this member is not in the list: no entry has its name or one of its addresses; add it, "+
+		"or choose its entry with --name (%s); if the machine has a new address, see also --new-addresses",
+		strings.Join(all, ", "))
 	if unresolved != nil {
 		return config.Peer{}, &transientError{fmt.Errorf("%w; %w", err, unresolved)}
 	}

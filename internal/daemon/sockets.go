@@ -87,7 +87,7 @@ func (s *sockets) open(opened *[]*port, urls []url.URL, kind ports.Kind, setting
 				continue
 			}
 			if err != nil {
-				return fmt.Errorf("listen for %s at %s: %w; another process may be using the address, choose another with %s", whom, u.String(), err, setting)
+				return fmt.Errorf("listen for %s at %s: %w; %s", whom, u.String(), err, listenAdvice(err, setting))
 			}
 			p = &port{listener: l, kind: kind}
 			byAddress[network+address] = p
@@ -98,6 +98,20 @@ func (s *sockets) open(opened *[]*port, urls []url.URL, kind ports.Kind, setting
 		p.plain = p.plain || !config.IsSecure(u)
 	}
 	return nil
+}
+
+// listenAdvice says what to do about an address that cannot be opened. setting is the flag that has the address.
+func listenAdvice(err error, setting string) string {
+	switch {
+	case errors.Is(err, syscall.EADDRINUSE):
+		return "another process may be using the address, choose another with " + setting
+	case errors.Is(err, syscall.EADDRNOTAVAIL):
+		return "this machine does not have that address: wait until its network is up, or correct " + setting +
+			"; if the machine has a new address, see also --new-addresses"
+	case errors.Is(err, fs.ErrPermission):
+		return "this user may not open that address, choose another with " + setting
+	}
+	return "check " + setting
 }
 
 func addressOf(u url.URL) (network, address string) {

@@ -121,7 +121,8 @@ func (h *healing) votes(n int) map[string]uint64 {
 					voters = append(voters, m.Name)
 				}
 			}
-			if slices.Sort(voters); len(list.Members) != n || !slices.Equal(voters, h.items[:n]) {
+			listed := slices.Sorted(slices.Values(h.items[:n]))
+			if slices.Sort(voters); len(list.Members) != n || !slices.Equal(voters, listed) {
 				return fmt.Errorf("the members are %v", list.Members)
 			}
 			err = h.ledger.Verify(ctx, client)

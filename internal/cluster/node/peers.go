@@ -17,18 +17,43 @@ type Peers struct {
 	node         *Node
 	members      atomic.Pointer[[]member.Member] // as last passed to the transport, with the removed ones
 	callHandlers sync.Map                        // CallHandler by name; see HandleCall
+
+	mu struct {
+		sync.Mutex                             // orders the calls of SetPeers
+		redirected map[ident.MemberID][]string // see Redirect
+	}
 }
 
 // updateTransport passes the current members to the transport, and the removed ones, whose connections it must refuse.
 // The applier calls it, or another goroutine while the applier does not run.
 func (p *Peers) updateTransport() {
 	members := p.node.Replica.Machine().AllMembers()
+	p.mu.Lock()
+	defer p.mu.Unlock()
 	p.members.Store(&members)
+	p.setPeers(members)
+}
+
+// Redirect makes the transport connect to some members at other URLs than the recorded ones. It replaces the map of the
+// previous call. The caller must not change the map afterwards.
+func (p *Peers) Redirect(urls map[ident.MemberID][]string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.mu.redirected = urls
+	if members := p.members.Load(); members != nil {
+		p.setPeers(*members)
+	}
+}
+
+// setPeers passes members to the transport. The caller holds mu.
+func (p *Peers) setPeers(members []member.Member) {
 	var list []transport.Peer
 	var removed []ident.MemberID
 	for _, m := range members {
 		if m.Removed {
 			removed = append(removed, m.ID)
+		} else if urls := p.mu.redirected[m.ID]; urls != nil {
+			list = append(list, transport.Peer{ID: m.ID, URLs: urls})
 		} else {
 			list = append(list, transport.Peer{ID: m.ID, URLs: slices.Clone(m.PeerURLs)})
 		}

@@ -89,7 +89,9 @@ func resume(d Directory, s Settings, answers, withData []Answer) Verdict {
 	// the one in its flags.
 	inPlace := slices.ContainsFunc(answers, s.isOwn) || s.Listed && len(from(sameClusterID, s.Peers)) > 0 ||
 		slices.ContainsFunc(d.Members, func(m member.Member) bool { return m.In(s.URLs) }) && len(from(sameClusterID, s.URLs)) == 0
-	cloned := s.Listed && overlap(stored, s.Peers) || slices.ContainsFunc(sameClusterID, func(a Answer) bool { return a.Member == d.Member })
+	originalAnswers := slices.ContainsFunc(sameClusterID, func(a Answer) bool { return a.Member == d.Member })
+	originalListed := s.Listed && overlap(stored, s.Peers) && !s.Moved // another member may have got its address
+	cloned := originalAnswers || originalListed
 	switch {
 	case overlap(d.Refusal.URLs, s.URLs) && (s.Force || beginsAlone):
 		return d.refuse("at an earlier start, " + d.Refusal.Cause)
@@ -104,7 +106,8 @@ func resume(d Directory, s Settings, answers, withData []Answer) Verdict {
 			"write to both: %s", s.URLs[0], describe(foreignPeers), s.adviceBeside(foreignPeers[0]))
 	case cloned && !s.Force && !servedHere && len(stored) > 0 && !overlap(stored, s.URLs):
 		return say(Refuse, "%s has the data of the member at %s, but this one is listed as %s: if it is a copy, such as a cloned disk, start with an "+
-			"empty directory; if disks, addresses or names were swapped, swap them back", d.Path, stored[0], s.URLs[0])
+			"empty directory; if disks or names were swapped, swap them back; if the machines have exchanged their "+
+			"addresses, start all members with --new-addresses", d.Path, stored[0], s.URLs[0])
 	case d.ServedAt == nil && len(foreignWithOwnID) > 0 && len(sameClusterID) == 0 && !s.Force:
 		return say(Refuse, "the member at %s was restored to a different state than this one (cluster %v), or is still part of the old cluster: restore "+
 			"all members with the commands that \"holdfast restore\" has printed for the first", describe(foreignWithOwnID), d.Cluster)

@@ -183,6 +183,7 @@ type Settings struct {
 	Token    string
 	Existing bool // --initial-cluster-state=existing
 	Force    bool // --force-new-cluster
+	Moved    bool // --new-addresses
 	// Cluster and Member are the ids that etcd's flags give an empty member. They are 0 while that is not known.
 	Cluster, Member ID
 	// Attempt is a random number for one start.
@@ -229,7 +230,8 @@ func Ask(ctx context.Context, network Network, d Directory, s Settings) (answers
 	}
 	urls := slices.Clone(s.Peers)
 	for _, m := range d.Members {
-		if ID(m.ID) != d.Member || s.Force && len(d.Members) > 1 { // who answers there tells the original from a copy
+		mayBeCopy := s.Moved || s.Force && len(d.Members) > 1 // who answers at its stored URLs tells
+		if ID(m.ID) != d.Member || mayBeCopy {
 			urls = append(urls, m.PeerURLs...)
 		}
 	}

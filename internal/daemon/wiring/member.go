@@ -226,10 +226,6 @@ func (m *Member) open() error {
 		return err
 	}
 	dir, id, quarantine, newCluster := m.dir, m.dir.Identity(), m.marks.Quarantine, m.marks.NewCluster
-	updatesOwnURL := m.o.Peers != nil && len(m.state.Members()) == 1 // a single member takes its listed URL by itself
-	if warning := peerURLWarning(id.Member, m.state.AllMembers(), config.URLStrings(c.InitialAdvertisePeerURLs)); warning != "" && c.PeerURLsGiven() && !updatesOwnURL {
-		m.o.Logger.Warn(warning)
-	}
 	election := max(2, int(c.ElectionTimeout/c.HeartbeatInterval))
 	r, err := replica.Open(replica.Config{
 		Member:         id.Member,

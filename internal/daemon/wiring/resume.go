@@ -26,6 +26,11 @@ func (m *Member) openMember() error {
 	var b Bootstrap
 	var err error
 	fresh := m.dir.Fresh()
+	if fresh && m.config.NewAddresses {
+		// Moved machines may have come up without their volumes. They must not bootstrap an empty cluster.
+		return fmt.Errorf("--new-addresses is for a member that has its data, but %s is empty: mount its volume or "+
+			"correct --data-dir; if the member is new or its data is lost, leave the flag out", m.config.DataDir)
+	}
 	if fresh {
 		if b, err = m.bootstrap(); err != nil {
 			return err
@@ -178,7 +183,7 @@ func (m *Member) raiseTerm(running uint64) error {
 // is this member's URL in --peers, or "".
 func SettingsOf(c *config.Config, list []config.InitialMember, listed string) survey.Settings {
 	s := survey.Settings{URLs: []string{listed}, Token: c.InitialClusterToken, Existing: c.InitialClusterState == "existing", Force: c.ForceNewCluster,
-		Attempt: survey.ID(randomNumber())}
+		Moved: c.NewAddresses, Attempt: survey.ID(randomNumber())}
 	if listed != "" {
 		return s
 	}

@@ -26,6 +26,7 @@ func checkAll(f *facts) *findingList {
 	f.checkQuorum(r)
 	members := withoutDiverged(f.responding())
 	f.compareMembers(r, members)
+	f.checkMoved(r, members)
 	f.checkHealth(r, members)
 	f.checkAddresses(r)
 	f.checkSecrets(r, members)
@@ -79,6 +80,9 @@ func (f *facts) checkQuorum(r *findingList) {
 	for _, m := range f.endpoints {
 		if !m.unreachable() {
 			continue
+		}
+		if f.hasMoved(fmt.Sprintf("%x", m.advertiserID)) {
+			continue // its old client URL; it publishes the new one when it reaches a quorum
 		}
 		if m.advertisedBy != "" && f.stateOf(m.advertiserID) != nil {
 			r.add("advertised-unreachable", "name", m.advertisedBy, "url", m.endpoint, "cause", m.err.Error())

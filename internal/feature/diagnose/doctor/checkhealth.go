@@ -67,6 +67,9 @@ func (f *facts) checkHealth(r *findingList, members []*endpointState) {
 			r.add("member-stalled", "name", f.nameAt(m), "reason", health.State{Fault: fault}.Reason())
 		}
 		for _, other := range members {
+			if m.newPeerURLs() != "" || other.newPeerURLs() != "" {
+				continue // checkMoved names the cause
+			}
 			if m.hasLost(other) && other.hasLost(m) && !m.findsForeign(other.id) && !other.findsForeign(m.id) {
 				cut[m] = append(cut[m], other)
 			}

@@ -151,6 +151,8 @@ func (f *facts) checkMember(r *findingList, m *endpointState) {
 	leaderless := m.status.Leader == 0 || m.status.IsLearner && !m.hasQuorum() && (reportedIn != f.overview || !f.hasQuorum())
 	if leaderless && f.quarantineBlocksElection() {
 		f.addNoQuorum(r, "no-leader", "endpoint", m.endpoint)
+	} else if leaderless && r.find("member-moved") != nil {
+		r.addAdvised("no-leader", "Record the new addresses of the members first.", "endpoint", m.endpoint)
 	} else if leaderless {
 		r.add("no-leader", "endpoint", m.endpoint)
 	}
@@ -270,7 +272,7 @@ func (f *facts) checkPeers(r *findingList, m *endpointState) {
 	}
 	const detour = "holdfast_peer_detour"
 	for _, peer := range m.metrics.values(detour, "To") {
-		if m.metrics.on(detour, "To", peer) {
+		if m.metrics.on(detour, "To", peer) && !f.hasMoved(peer) {
 			r.add("peer-detour", "endpoint", m.endpoint, "peer", peer, "urls", f.peerURLs(peer))
 		}
 	}

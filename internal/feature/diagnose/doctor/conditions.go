@@ -13,6 +13,8 @@ var conditions = slices.Concat(clusterConditions, memberConditions, connectionCo
 var clusterConditions = []Condition{
 	{"no-endpoint-answers", Error, "None of the endpoints answers: {endpoints}.",
 		adviceNobodyAnswers},
+	{"member-moved", Error, "The member {name} has the new address {new}, but the cluster still looks for it at {old}.",
+		adviceNewAddresses},
 	{"no-quorum", Error, "Only {answering} of {voters} voting members answer, and {quorum} are needed: nothing can be written, and only serializable reads are answered.",
 		adviceNoQuorum + adviceGrowAgain},
 	{"cluster-mismatch", Error, "The endpoints belong to different clusters: {clusters}.",
@@ -72,7 +74,8 @@ var memberConditions = []Condition{
 	{"member-stalled", Error, "The member {name} cannot serve: {reason}.",
 		"Check the disk of its data directory, the kernel's log and the load of the machine. The member serves again by itself when the stall ends. Then check again: \"holdfast status\"."},
 	{"no-leader", Error, "The member at {endpoint} has no leader.",
-		"Check that a majority of the members run and that each reaches the peer URLs of the others; an election takes a few seconds at most. Then check again: \"holdfast status\"."},
+		"Check that a majority of the members run and that each reaches the peer URLs of the others; an election " +
+			"takes a few seconds at most. " + adviceAskNewAddress + "Then check again: \"holdfast status\"."},
 	{"syncs-off", Error, "The member at {endpoint} runs with --unsafe-no-fsync: a power cut loses acknowledged writes.",
 		"Restart it without --unsafe-no-fsync, and let it join again if the machine has crashed since."},
 	{"not-ready", Warning, "The member at {endpoint} is not ready: {checks}.",
@@ -114,6 +117,9 @@ var memberConditions = []Condition{
 		"Look for very large transactions, an overloaded CPU, or a slow disk."},
 	{"slow-peer", Warning, "The p99 round-trip time from {endpoint} to member {peer} is {time} or more.",
 		"Check the network between the two machines. Members need low latency between them; if they must be far apart, raise --heartbeat-interval and --election-timeout."},
+	{"peer-url-outdated", Warning,
+		"The member {name} has the new address {new}, but the cluster still lists it at {old}.",
+		adviceUpdateURL},
 	{"peer-detour", Warning, "The member at {endpoint} cannot connect to member {peer} at {urls}; it talks to it over connections that member {peer} opens.",
 		"After a restart with a new address, wait a minute for DNS caches. " +
 			"Otherwise correct the address, as \"holdfast member update --help\" says, or open the firewall for it. If two members are both unreachable, they cannot talk to each other."},

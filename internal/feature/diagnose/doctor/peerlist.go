@@ -42,6 +42,9 @@ func (f *facts) checkPeerLists(r *findingList, members []*endpointState) {
 	if len(known) == 0 || len(known[0].details.Peers) == 0 {
 		return
 	}
+	if r.find("member-moved") != nil || r.find("peer-url-outdated") != nil {
+		return // the list is ahead of the membership, and nobody is to be removed or added
+	}
 	list := known[0].details.Peers
 	for _, m := range f.members {
 		if f.unlisted(m) {

@@ -21,7 +21,8 @@ const (
 
 	// A survivor cannot tell dead members from a partition, so the steps that rule out a partition come first.
 	adviceBringBack = "Bring {missing} back: start stopped members with their data directories, and check the network. " +
-		"They may still be serving behind a partition. Then check again: \"holdfast status\".\n"
+		"They may still be serving behind a partition. " + adviceAskNewAddress +
+		"Then check again: \"holdfast status\".\n"
 	adviceNoSoundSurvivor = adviceBringBack +
 		"Every member that answers is in quarantine, and cannot start a new cluster. Only if no other member's data survives, " +
 		"stop all members and restore the archive or the last backup: \"holdfast restore SOURCE --data-dir=new.holdfast\"."
@@ -38,12 +39,14 @@ const (
 	adviceGrowAgain      = "Remove that flag, and add members with empty data directories: \"holdfast member add NAME --learner --peer-urls=URL\"."
 	adviceGrowAgainPeers = "Remove that flag, and start the other members of --peers with empty data directories, never with their old data. They join by themselves."
 
-	adviceMemberDown = "Start {name} again with its data directory. If it runs, check its log and the network. Then check again: \"holdfast status\".\n"
-	adviceReplace    = "If its data is lost, replace it: \"holdfast member replace {member} --name=NAME --peer-urls=URL\"."
-	adviceRejoin     = "If its data is lost, start it with the same --peers and an empty data directory. It joins by itself."
-	adviceRemove     = "If it is not coming back, remove it: \"holdfast member remove {id}\"."
-	adviceUnlisted   = "{name} is no longer in the peer list, so the leader removes it after --peers-remove-after. Stop no other member until then.\n" +
-		"If it was taken out by mistake, list it again and start it."
+	adviceMemberDown = "Start {name} again with its data directory. If it runs, check its log and the network. " +
+		adviceAskNewAddress + "Then check again: \"holdfast status\".\n"
+	adviceReplace  = "If its data is lost, replace it: \"holdfast member replace {member} --name=NAME --peer-urls=URL\"."
+	adviceRejoin   = "If its data is lost, start it with the same --peers and an empty data directory. It joins by itself."
+	adviceRemove   = "If it is not coming back, remove it: \"holdfast member remove {id}\"."
+	adviceUnlisted = "{name} is no longer in the peer list, so the leader removes it after --peers-remove-after. Stop no other member until then.\n" +
+		"If it was taken out by mistake, list it again and start it. " +
+		"If it only has a new address, add that to --endpoints, and check again."
 
 	adviceRepair = "Run \"holdfast member repair --endpoints={endpoint}\"; the member fetches its data again from the others and clears the alarm."
 	// A member in quarantine cannot check a password.

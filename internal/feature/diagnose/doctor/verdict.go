@@ -47,7 +47,7 @@ type Step struct {
 
 // urgent lists the findings to act on before all others, in that order. A quorum comes first, because the other remedies need one.
 var urgent = []string{"no-endpoint-answers", "foreign-peer", "cluster-mismatch", "no-quorum", "source-silent", "alarm-corrupt", "quarantined",
-	"fenced", "alarm-no-space", "member-disk-full", "member-stalled", "member-silent", "link-cut"}
+	"fenced", "alarm-no-space", "member-disk-full", "member-stalled", "member-moved", "member-silent", "link-cut"}
 
 // judge condenses the sorted findings into the verdict: the cluster's health, one sentence, and the steps for the finding to act
 // on first. That is the first one that occurs in a list of priorities, which depends on whether there is a leader and whether any
@@ -62,7 +62,7 @@ func (f *facts) judge(r *findingList) Verdict {
 	first, priorities := r.findings[0], urgent
 	leaderless := !f.hasQuorum() && (r.find("no-quorum") != nil || r.find("no-leader") != nil)
 	if leaderless {
-		priorities = []string{"foreign-peer", "cluster-mismatch", "no-quorum", "no-leader"}
+		priorities = []string{"foreign-peer", "cluster-mismatch", "member-moved", "no-quorum", "no-leader"}
 	}
 	if len(f.responding()) == 0 { // the operator must get in first
 		priorities = slices.Concat([]string{"peer-port", "login-failed", "not-allowed"}, priorities)
@@ -96,7 +96,7 @@ func (f *facts) judge(r *findingList) Verdict {
 		// The commands for warnings are not urgent, and some cannot be undone.
 		v.Next = shell.ToCluster(f.connectionFlags, "doctor")
 		return v
-	case first.ID == "diverged": // the member is up, but its vote does not count
+	case first.ID == "diverged", first.ID == "member-moved": // the member is up, but its vote does not count
 		v.Sentence = first.Sentence
 	case v.Sentence == "" || slices.Contains([]string{"no-quorum", "cluster-mismatch", "foreign-peer", "member-disk-full", "member-stalled", "link-cut"}, first.ID):
 		v.Sentence = first.Sentence

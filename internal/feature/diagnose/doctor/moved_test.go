@@ -1,0 +1,41 @@
+package doctor
+
+import (
+	"strings"
+	"testing"
+)
+
+// A new address is named as the cause, with a remedy that works with the quorum that the cluster has.
+func TestMovedMembers(t *testing.T) {
+	const moved = `holdfast_peer_urls_unrecorded{urls="http://new:2380"} 1` + "\n"
+	summary := func(side int, metrics ...string) *Summary {
+		c := model{{id: 1, running: true, side: side}, {id: 2, running: true}, {id: 3, running: true}}
+		o := c.overview(c[0])
+		o.Members[0].Member.PeerUrls = []string{"http://old:2380"}
+		for i, text := range metrics {
+			o.Members[i].Metrics = text
+		}
+		return Summarize(o, nil)
+	}
+	s := summary(1, moved)
+	expect(t, s.Findings, "member-moved",
+		"The member m1 has the new address http://new:2380, but the cluster still looks for it at http://old:2380.")
+	if v := s.Verdict; v.Health != Unavailable || !strings.Contains(v.Steps[1].Text, "--new-addresses") {
+		t.Errorf("without a quorum: %+v", v)
+	}
+
+	s = summary(0, moved+`holdfast_peer_link_lost{To="2"} 1`, `holdfast_peer_link_lost{To="1"} 1`)
+	absent(t, s.Findings, "link-cut")
+	if v := s.Verdict; !strings.HasPrefix(v.Next, "holdfast member update 1 --peer-urls=http://new:2380") {
+		t.Errorf("with a quorum: %+v", v)
+	}
+
+	s = summary(0, moved, `holdfast_peer_detour{To="1"} 1`)
+	absent(t, s.Findings, "peer-detour")
+	expect(t, s.Findings, "peer-url-outdated",
+		"The member m1 has the new address http://new:2380, but the cluster still lists it at http://old:2380.")
+
+	s = summary(0, moved) // both URLs lead to the member
+	absent(t, s.Findings, "member-moved")
+	absent(t, s.Findings, "peer-url-outdated")
+}
