@@ -1,0 +1,39 @@
+package mvcc
+
+import (
+	"cmp"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"holdfast/internal/state/command"
+	"holdfast/internal/storage/store"
+)
+
+// ScanSize returns about how many records a scan of iv would step over now, and the bytes of its rows. Deleted keys
+// count for as long as they slow a scan down. It stops as soon as enough reports true for the sums so far.
+func (s *Store) ScanSize(iv command.Interval, enough func(records, bytes int) bool) (records, bytes int, err error) {
+	if err := s.db.Enter(); err != nil {
+		return 0, 0, err
+	}
+	defer s.db.Leave()
+	opened, err := openVersions(s.db.DB, iv)
+	if err != nil {
+		return 0, 0, err
+	}
+	it := storeCursor{opened}
+	for ok := it.First(); ok; ok = it.NextPrefix() {
+		records++
+		if stored := it.ValueLen(); enough(records, bytes+stored) {
+			bytes += stored // a large value is never fetched
+			break
+		}
+		var row []byte
+		if row, err = it.ValueAndErr(); err != nil {
+			break
+		}
+		bytes += unpackedLen(row)
+	}
+	// Pebble hides the records that a sweep has deleted, but steps over them until it has merged their tables.
+	records = max(records, it.Stats().ForwardStepCount[pebble.InternalIterCall])
+	return records, bytes, cmp.Or(store.WrapRead("read the value of a key", err), closeVersions(it))
+}
