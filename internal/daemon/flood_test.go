@@ -18,7 +18,7 @@ import (
 // A flood at a follower waits before the log, in every protocol. Other writes and the flood's own reads go on, the log
 // names the client, and its writes are dropped when it has gone.
 func TestFloodWaitsBeforeTheLog(t *testing.T) {
-	const callers, applyTime = 150, 200 * time.Millisecond
+	const callers, applyTime = 250, 200 * time.Millisecond
 	type target struct {
 		client *clientv3.Client
 		post   func(ctx context.Context, path, body string)
@@ -32,7 +32,8 @@ func TestFloodWaitsBeforeTheLog(t *testing.T) {
 			_, _ = to.client.Put(ctx, "b", "", clientv3.WithIgnoreValue())
 		},
 		"JSON": func(ctx context.Context, to target) {
-			to.post(ctx, "/v3/kv/deleterange", `{"key": "YQ==", "range_end": "Yg=="}`)
+			to.post(ctx, "/v3/kv/txn",
+				`{"compare": [{"key": "YQ==", "range_end": "Yg=="}], "success": [{"request_put": {"key": "Yg=="}}]}`)
 		},
 		"Lock": func(ctx context.Context, to target) { to.post(ctx, "/v3/lock/lock", `{"name": "bG9jaw=="}`) },
 		"Mutex": func(ctx context.Context, to target) {
@@ -50,6 +51,7 @@ func TestFloodWaitsBeforeTheLog(t *testing.T) {
 			c.Start(c.Members...)
 			follower := c.Others(c.Leader())[0]
 			url, web, light := "http://"+follower.ClientAddress, membertest.HTTP(t, nil), c.Client(follower)
+			c.Put(light, "a/large", strings.Repeat("v", 30_000)) // it makes scans of a/ costly
 			heavy := target{c.Client(follower), func(ctx context.Context, path, body string) {
 				request, _ := http.NewRequestWithContext(ctx, http.MethodPost, url+path, strings.NewReader(body))
 				if response, err := web.Do(request); err == nil {

@@ -6,11 +6,13 @@ import (
 	"container/list"
 )
 
-// lane has the small writes of all connections, or the costly ones.
+// lane has the small writes of all connections, the costly ones, or the counted ones.
 type lane[T any] struct {
 	flows    map[uint64]*flow[T] // by connection
 	turns    turns[T]            // the flows with waiting writes
 	arrivals uint64              // counts the flows that have entered turns
+	waiting  list.List           // of *Ticket[T]: the waiting writes of all flows, oldest first
+	overtook work                // admitted ahead of the oldest write, less what the oldest writes have got in return
 
 	window     work
 	unfinished work // of the admitted writes
@@ -21,6 +23,7 @@ type lane[T any] struct {
 // flow has the writes of one connection in one lane.
 type flow[T any] struct {
 	lane        *lane[T]
+	connection  uint64
 	tickets     int       // waiting or admitted
 	waiting     list.List // of *Ticket[T], oldest first
 	waitingWork work      // their known work
@@ -28,8 +31,7 @@ type flow[T any] struct {
 	scanWork    work      // the average of its last scans; 0 before the first
 
 	// Its place in lane.turns, while writes wait.
-	next    work    // of its oldest write, times weight
-	weight  float64 // 1 at first; it falls while that write waits
+	next    work // of its oldest write
 	arrival uint64
 	index   int
 }
@@ -39,29 +41,43 @@ func newLane[T any]() lane[T] {
 	return lane[T]{flows: map[uint64]*flow[T]{}, window: leastWindow, scanWork: backlog}
 }
 
-// flowOf returns the flow of a connection, and creates it if there is none.
-func (l *lane[T]) flowOf(connection uint64) *flow[T] {
+// join makes t a write of the connection's flow, and creates that flow if there is none.
+func (l *lane[T]) join(t *Ticket[T], connection uint64) {
 	f := l.flows[connection]
 	if f == nil {
-		f = &flow[T]{lane: l}
+		f = &flow[T]{lane: l, connection: connection}
 		l.flows[connection] = f
 	}
-	return f
+	t.flow = f
+	f.tickets++
 }
 
 // hasRoom does not ask for the size of the next write, so that a write larger than the window is admitted too.
 func (l *lane[T]) hasRoom() bool { return l.unfinished < l.window }
 
+// takeTurn returns the write that goes next, and takes its flow out of turns. The lightest flow and the oldest write
+// get equal work. The first keeps light clients fast (A3). The second serves a connection that is heavy because it
+// carries many clients, and an expensive write among any number of cheaper ones (A4).
+func (l *lane[T]) takeTurn() *Ticket[T] {
+	t, oldest := l.turns[0].oldest(), l.waiting.Front().Value.(*Ticket[T])
+	if t != oldest && l.overtook < oldest.expectedWork() {
+		l.overtook += t.expectedWork()
+	} else {
+		t = oldest
+		l.overtook = max(0, l.overtook-t.expectedWork())
+	}
+	heap.Remove(&l.turns, t.flow.index)
+	return t
+}
+
 // schedule gives f a place for its oldest write.
 func (l *lane[T]) schedule(f *flow[T]) {
 	l.arrivals++
-	f.next, f.weight, f.arrival = f.oldest().expectedWork(), 1, l.arrivals
+	f.next, f.arrival = f.oldest().expectedWork(), l.arrivals
 	heap.Push(&l.turns, f)
 }
 
-// age halves the recent work of all flows, and forgets the idle ones. The work of waiting writes falls too, so that an
-// expensive write gets its turn among any number of cheaper ones (A4). It falls slowly, so that a herd that has waited
-// for seconds does not go before a light client.
+// age halves the recent work of all flows, and forgets the idle ones.
 func (l *lane[T]) age() {
 	for connection, f := range l.flows {
 		f.recent /= 2
@@ -70,8 +86,7 @@ func (l *lane[T]) age() {
 		}
 	}
 	for _, f := range l.turns {
-		f.weight *= 0.875
-		f.next = work(f.weight * float64(f.oldest().expectedWork())) // more may be known about scans by now
+		f.next = f.oldest().expectedWork() // more may be known about scans by now
 	}
 	heap.Init(&l.turns)
 }
@@ -88,7 +103,7 @@ func (f *flow[T]) expectedScanWork() work {
 	return cmp.Or(f.scanWork, max(f.lane.scanWork, firstScanWork))
 }
 
-// turns is a heap of flows, with the next to go on top.
+// turns is a heap of flows, with the lightest on top.
 type turns[T any] []*flow[T]
 
 // Len implements heap.Interface.

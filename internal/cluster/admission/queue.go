@@ -11,9 +11,14 @@ import (
 // Queue gives the writes of one member's clients their turns. T is what its owner knows of a write.
 type Queue[T any] struct {
 	small, costly lane[T]
+	counted       lane[T] // no write waits in it; see count.go
 	base          baseLatency
 	aged          time.Duration // when the lanes were last aged
 	observed      Load          // at the last call of Observe
+
+	uncounted list.List // of *Ticket[T]: the waiting writes that may turn out to be small, oldest first
+	// unapplied has the puts of the admitted writes that scan. Without them, all waiters for a lock would find it free.
+	unapplied sortedPuts
 
 	waiting, waitingBytes int
 	// heaviest is the flow with the most waiting work, or nil. Flows are compared with it when they get a write and
@@ -25,23 +30,31 @@ type Queue[T any] struct {
 type Ticket[T any] struct {
 	Owner T
 
-	flow  *flow[T]      // nil outside of the queue
-	place *list.Element // in flow.waiting; nil once the write is admitted
-	size  int
-	known work
-	scans bool
+	flow      *flow[T] // nil outside of the queue
+	size      int
+	known     work
+	scans     bool               // known leaves out its scans
+	footprint *command.Footprint // may be nil
+
+	// Set while the write waits.
+	place     *list.Element // in flow.waiting
+	lanePlace *list.Element // in lane.waiting
+	uncounted *list.Element // in Queue.uncounted, or nil
 
 	// Set when the write is admitted.
 	charged    work
 	admitted   time.Duration
 	doneBefore work // lane.done
+	loadBefore Load // Queue.observed
 }
 
 // halfLife is the time after which a connection's work counts half.
 const halfLife = 500 * time.Millisecond
 
 // NewQueue returns an empty queue.
-func NewQueue[T any]() *Queue[T] { return &Queue[T]{small: newLane[T](), costly: newLane[T]()} }
+func NewQueue[T any]() *Queue[T] {
+	return &Queue[T]{small: newLane[T](), costly: newLane[T](), counted: newLane[T]()}
+}
 
 // Waits reports whether the write waits for its turn.
 func (t *Ticket[T]) Waits() bool { return t.place != nil }
@@ -54,11 +67,14 @@ func (t *Ticket[T]) expectedWork() work {
 }
 
 // admit counts the write against its connection and the window of its lane.
-func (t *Ticket[T]) admit(now time.Duration) {
+func (q *Queue[T]) admit(t *Ticket[T], now time.Duration) {
 	l := t.flow.lane
-	t.charged, t.admitted, t.doneBefore = t.expectedWork(), now, l.done
+	t.charged, t.admitted, t.doneBefore, t.loadBefore = t.expectedWork(), now, l.done, q.observed
 	t.flow.recent += t.charged
 	l.unfinished += t.charged
+	if t.footprint != nil {
+		q.unapplied.add(t.footprint.Puts)
+	}
 }
 
 func (q *Queue[T]) laneFor(d *command.Demand, known work) *lane[T] {
@@ -68,18 +84,21 @@ func (q *Queue[T]) laneFor(d *command.Demand, known work) *lane[T] {
 	return &q.small
 }
 
-// Add enters a write of size bytes, and reports whether it is admitted at once. Otherwise Next returns it later.
+// Add enters a write of size bytes, and reports whether it is admitted at once. Otherwise Next or Counted returns
+// it later.
 func (q *Queue[T]) Add(t *Ticket[T], d *command.Demand, size int, now time.Duration) (admitted bool) {
-	t.size, t.known, t.scans = size, knownWork(d, size), d.Scans
+	t.size, t.known, t.scans, t.footprint = size, knownWork(d, size), d.Scans, d.Footprint
 	l := q.laneFor(d, t.known)
-	f := l.flowOf(d.Connection)
-	t.flow = f
-	f.tickets++
+	l.join(t, d.Connection)
 	if len(l.turns) == 0 && l.hasRoom() {
-		t.admit(now)
+		q.admit(t, now)
 		return true
 	}
-	t.place = f.waiting.PushBack(t)
+	f := t.flow
+	t.place, t.lanePlace = f.waiting.PushBack(t), l.waiting.PushBack(t)
+	if t.footprint != nil {
+		t.uncounted = q.uncounted.PushBack(t)
+	}
 	f.waitingWork += t.known
 	q.waiting++
 	q.waitingBytes += size
@@ -96,12 +115,11 @@ func (q *Queue[T]) Next(now time.Duration) *Ticket[T] {
 		if len(l.turns) == 0 || !l.hasRoom() {
 			continue
 		}
-		f := heap.Pop(&l.turns).(*flow[T])
-		t := f.oldest()
+		t := l.takeTurn()
 		q.endWait(t)
-		t.admit(now)
-		if f.waiting.Len() > 0 {
-			l.schedule(f)
+		q.admit(t, now)
+		if t.flow.waiting.Len() > 0 {
+			l.schedule(t.flow)
 		}
 		q.base.congested = true
 		return t
@@ -124,9 +142,15 @@ func (q *Queue[T]) Applied(t *Ticket[T], took, committed, now time.Duration) {
 	}
 	l.done += t.charged
 	q.base.load.ownBytes += int64(t.size)
+	latency := now - t.admitted
+	if q.observed.since(t.loadBefore).light(latency) {
+		// Too little was ahead of this write to delay it. So the disk or the link takes that long now, however fast it
+		// was before.
+		q.base = baseLatency{}
+	}
 	// The base latency leaves out the applier, whose backlog may come from a flood at another member.
 	base := q.base.observe(committed-t.admitted, now)
-	l.window = windowFor(l.done-t.doneBefore, now-t.admitted, base)
+	l.window = windowFor(l.done-t.doneBefore, latency, base)
 }
 
 // Remove takes a write out of the queue, whether it waits or was admitted. The ticket may then be used again.
@@ -142,16 +166,21 @@ func (q *Queue[T]) Remove(t *Ticket[T]) {
 		}
 	} else {
 		f.lane.unfinished -= t.charged
+		if t.footprint != nil {
+			q.unapplied.remove(t.footprint.Puts)
+		}
 	}
 	f.tickets--
-	t.flow = nil
+	t.flow, t.footprint = nil, nil
 }
 
-// endWait takes t out of the waiting writes of its flow.
+// endWait takes t out of the waiting writes.
 func (q *Queue[T]) endWait(t *Ticket[T]) {
 	f := t.flow
 	f.waiting.Remove(t.place)
-	t.place = nil
+	f.lane.waiting.Remove(t.lanePlace)
+	t.place, t.lanePlace = nil, nil
+	q.endCount(t)
 	f.waitingWork -= t.known
 	q.waiting--
 	q.waitingBytes -= t.size
@@ -201,6 +230,7 @@ func (q *Queue[T]) Tick(now time.Duration) {
 		q.aged = now
 		q.small.age()
 		q.costly.age()
+		q.counted.age()
 	}
 	for _, l := range [...]*lane[T]{&q.small, &q.costly} {
 		for _, f := range l.turns {

@@ -58,10 +58,11 @@ func simulateOver(commit link, clients ...*client) {
 	for ; now < runTime; now += ms {
 		for ; len(log) > 0 && log[0].applied <= now; log = log[1:] {
 			w, c := log[0], log[0].client
+			load.Bytes, load.Busy = load.Bytes+int64(c.size), load.Busy+c.cost
+			queues[c.member].Observe(load)
 			queues[c.member].Applied(&w.Ticket, c.cost, w.committed, now)
 			queues[c.member].Remove(&w.Ticket)
 			c.pending--
-			load.Bytes, load.Busy = load.Bytes+int64(c.size), load.Busy+c.cost
 			if now > warmUp {
 				c.worked, c.longest = c.worked+c.cost, max(c.longest, now-max(w.sent, warmUp))
 			}
@@ -233,6 +234,7 @@ func randomOperations(t *testing.T, r *rand.Rand) {
 	q := NewQueue[int]()
 	var tickets []*Ticket[int]
 	var now time.Duration
+	var counting *Count[int]
 	lastOf := map[*flow[int]]int{}
 	checkAdmitted := func(x *Ticket[int]) {
 		if l := x.flow.lane; l.unfinished-x.charged >= l.window || x.Owner < lastOf[x.flow] {
@@ -251,6 +253,9 @@ func randomOperations(t *testing.T, r *rand.Rand) {
 			tickets = slices.Delete(tickets, i, i+1)
 		} else {
 			x, d := &Ticket[int]{Owner: step}, &command.Demand{Connection: r.Uint64N(6), Scans: r.IntN(3) == 0}
+			if d.Scans {
+				d.Footprint = lockDemand(fmt.Sprint(r.IntN(3)), r.IntN(3)).Footprint
+			}
 			if victim := q.Victim(d, 1); victim != nil && !victim.Waits() {
 				t.Fatal("the victim may be in the log")
 			}
@@ -260,6 +265,15 @@ func randomOperations(t *testing.T, r *rand.Rand) {
 		}
 		for x := q.Next(now); x != nil; x = q.Next(now) {
 			checkAdmitted(x)
+		}
+		if counting == nil {
+			counting = q.NextCount()
+		} else if r.IntN(3) == 0 { // other steps come between the beginning and the end of a count
+			counting.Run(holding(r.IntN(300), nil))
+			if x := q.Counted(counting, now); x != nil && q.counted.unfinished-x.charged >= q.counted.window {
+				t.Fatalf("the counted write %d is admitted without room", x.Owner)
+			}
+			counting = nil
 		}
 		count, bytes := q.Waiting()
 		for _, x := range tickets {
@@ -274,12 +288,15 @@ func randomOperations(t *testing.T, r *rand.Rand) {
 	for _, x := range tickets {
 		q.Remove(x)
 	}
+	if q.uncounted.Len()+len(q.unapplied) != 0 {
+		t.Errorf("left: %d uncounted writes and %d puts", q.uncounted.Len(), len(q.unapplied))
+	}
 	for range 64 {
 		now += halfLife
 		q.Tick(now)
 	}
-	for _, l := range []*lane[int]{&q.small, &q.costly} {
-		if l.unfinished != 0 || len(l.flows)+len(l.turns) != 0 || q.Heaviest() != nil {
+	for _, l := range []*lane[int]{&q.small, &q.costly, &q.counted} {
+		if l.unfinished != 0 || len(l.flows)+len(l.turns)+l.waiting.Len() != 0 || q.Heaviest() != nil {
 			t.Errorf("left: %+v", l)
 		}
 	}

@@ -47,7 +47,7 @@ func (b *baseLatency) observe(latency, now time.Duration) time.Duration {
 		*b = baseLatency{estimate: latency, began: now, least: latency}
 	}
 	if now-b.began >= basePeriod {
-		b.endPeriod(now - b.began)
+		b.endPeriod()
 		b.began, b.least, b.congested, b.load = now, latency, false, periodLoad{}
 	}
 	b.least, b.estimate = min(b.least, latency), min(b.estimate, latency)
@@ -55,8 +55,8 @@ func (b *baseLatency) observe(latency, now time.Duration) time.Duration {
 }
 
 // endPeriod decides whether the least latency of the period replaces a lower estimate.
-func (b *baseLatency) endPeriod(length time.Duration) {
-	if !b.congested || b.load.light(length, b.least) {
+func (b *baseLatency) endPeriod() {
+	if !b.congested {
 		b.estimate, b.raisedTo = b.least, 0
 		return
 	}

@@ -6,6 +6,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"holdfast/internal/cluster/admission"
 	"holdfast/internal/cluster/replica"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/machine"
@@ -19,6 +20,7 @@ type applier struct {
 	node  *Node
 	queue mailbox[replica.Work]
 	busy  atomic.Int64  // nanoseconds spent applying since the start
+	bytes atomic.Int64  // of all entries that were put into queue
 	steps atomic.Uint64 // grows while a large command makes progress
 	// queuedAt is the node's time when committed entries were last put into queue.
 	queuedAt atomic.Int64
@@ -32,6 +34,11 @@ type applier struct {
 	// The state at the last notifyChanges. The writer owns it while the applier is parked.
 	alarms    []machine.Alarm
 	following *machine.Following
+}
+
+// load returns what the writes of all members have caused here since the start.
+func (a *applier) load() admission.Load {
+	return admission.Load{Bytes: a.bytes.Load(), Busy: time.Duration(a.busy.Load())}
 }
 
 // run applies committed entries until the node stops, and pauses on request when its queue is empty. After

@@ -22,7 +22,6 @@ import (
 
 	"go.etcd.io/raft/v3"
 
-	"holdfast/internal/cluster/admission"
 	"holdfast/internal/cluster/replica"
 	"holdfast/internal/cluster/transport"
 	"holdfast/internal/lib/ident"
@@ -84,8 +83,6 @@ type loopState struct {
 
 	stopAt    time.Duration // when the member stops because it was removed; 0 if it was not
 	stopCause error         // the reason
-
-	committedBytes int64 // of all entries that were given to the applier
 }
 
 // runLoop is the goroutine that owns the replica.
@@ -159,8 +156,7 @@ func (l *loopState) tick() {
 	if l.canReadIndex() {
 		l.node.metrics.readsSlow.Add(float64(l.node.reads.retry(l.node.now(), readRetry, l.node.Replica.ReadIndex)))
 	}
-	busy := time.Duration(l.node.applier.busy.Load())
-	l.node.queue.tickTurns(now, admission.Load{Bytes: l.committedBytes, Busy: busy})
+	l.node.queue.tickTurns(now)
 	if l.node.extraTime() <= 0 {
 		l.node.metrics.proposalsFailed.Add(float64(l.node.queue.expire(l.node.now(), l.timeoutError)))
 	}
@@ -424,7 +420,7 @@ func (l *loopState) dispatch() error {
 			l.queueAppend(w)
 		case *replica.Apply:
 			for _, e := range w.Entries {
-				l.committedBytes += int64(len(e.GetData()))
+				l.node.applier.bytes.Add(int64(len(e.GetData())))
 			}
 			l.node.applier.queuedAt.Store(int64(l.node.now()))
 			l.node.applier.queue.put(w)

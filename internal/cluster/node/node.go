@@ -12,7 +12,8 @@
 // Other goroutines run in the background. The preparer creates the next segment of the log. Sweeper, reclaimer and
 // indexer belong to one store (maintenance). The goroutine "stores" sends snapshots and removes stores that were
 // replaced. The lookahead answers committed renewals of leases while the applier is behind. The monitor decides
-// the member's health, and the goroutine "successor" asks a voter that should lead whether it can.
+// the member's health, and the goroutine "successor" asks a voter that should lead whether it can. The counter
+// finds out which of the waiting writes scan only a few keys.
 //
 // The goroutines are connected by queues. The bounds of the proposal queue and raft's own limits
 // bound these queues too. Messages of other members have bounds of their own. Ticks come first,
@@ -231,7 +232,7 @@ func New(c Config) *Node {
 	n.applied.Store(new(m.State()))
 	publishStatus(n, n.Replica.State())
 	n.queue.corrupt, n.queue.now, n.queue.limited = n.Corrupt, n.now, n.reportLimited
-	n.queue.noSpace, n.queue.askAllowance = n.Space.refusesGrowth, n.askAllowance
+	n.queue.noSpace, n.queue.askAllowance, n.queue.load = n.Space.refusesGrowth, n.askAllowance, n.applier.load
 	n.Trust.mu.corrupt = make(chan struct{})
 	n.Space.small.ranOut.Store(c.NoSpaceFile.Exists)
 	n.Space.small.kept = c.NoSpaceFile.Exists
@@ -269,6 +270,7 @@ func (n *Node) Run(ctx context.Context) error {
 	start("watchers", func() error { return n.hub.Run(running) }) // those that lag; the applier serves the others
 	for name, run := range map[string]func(){
 		"maintenance": func() { runMaintenance(n) },
+		"counter":     func() { runCounter(n) },
 		"lookahead":   n.lookahead.run,
 		"preparer":    n.writer.runPreparer,
 		"observer":    func() { n.Observer.Run(running) },

@@ -85,8 +85,11 @@ type proposalQueue struct {
 	timeWanted  atomic.Bool  // make an entry even if no proposal waits; see Node.LogTime
 	committedBy atomic.Int64 // the node's time by which the entries that are being applied were committed
 
+	countWanted chan struct{} // wakes the counter; see runCounter
+
 	corrupt func() bool                               // see Node.Corrupt; nil for never
 	now     func() time.Duration                      // the node's time
+	load    func() admission.Load                     // see applier.load
 	limited func(limitation, string, *command.Demand) // see Node.reportLimited
 
 	noSpace      func() bool       // see Space.refusesGrowth
@@ -110,10 +113,11 @@ type proposalQueue struct {
 }
 
 func newProposalQueue(maxCount, maxBytes int) *proposalQueue {
-	q := &proposalQueue{maxCount: maxCount, maxBytes: maxBytes}
+	q := &proposalQueue{maxCount: maxCount, maxBytes: maxBytes, countWanted: make(chan struct{}, 1)}
 	q.pool.New = func() any { return &proposal{done: make(chan struct{}, 1)} }
 	q.now = func() time.Duration { return 0 }
 	q.limited = func(limitation, string, *command.Demand) {}
+	q.load = func() admission.Load { return admission.Load{} }
 	q.noSpace = func() bool { return false }
 	q.mu.pending = make(map[uint64]*proposal)
 	q.mu.turns = admission.NewQueue[*proposal]()
@@ -135,6 +139,7 @@ func (q *proposalQueue) add(p *proposal) (first bool, err error) {
 		if d := p.command.Demand; d != nil {
 			p.turn.Owner = p
 			q.mu.turns.Add(&p.turn, d, len(p.command.Payload), p.started)
+			q.wakeCounter()
 		}
 		q.enqueue(p)
 		first = q.mu.count == 1 || isPriority(&p.command)
@@ -345,6 +350,7 @@ func (q *proposalQueue) deliver(replies []machine.Reply) {
 	ready := few[:0]
 	q.mu.Lock()
 	now, committed := q.now(), time.Duration(q.committedBy.Load())
+	q.mu.turns.Observe(q.load())
 	for i := range replies {
 		p := q.mu.pending[replies[i].Origin.Sequence]
 		if p == nil {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"holdfast/internal/cluster/admission"
+	"holdfast/internal/lib/wakeup"
 	"holdfast/internal/state/machine"
 )
 
@@ -17,15 +18,19 @@ const noticeableDelay = 500 * time.Millisecond
 
 // admit moves the writes whose turn has come to the list from which entries are packed.
 func (q *proposalQueue) admit() {
-	if q.waitingForTurn() == 0 {
-		return
+	if q.waitingForTurn() > 0 {
+		q.admitAfter(nil)
 	}
+}
+
+// admitAfter is admit for a caller that may have a finished count. It reports whether any write has got its turn.
+func (q *proposalQueue) admitAfter(count *admission.Count[*proposal]) (admitted bool) {
 	var gone, withoutSpace []*proposal
 	noSpace := q.noSpace() // it takes other locks
 	q.mu.Lock()
 	now := q.now()
-	for t := q.mu.turns.Next(now); t != nil; t = q.mu.turns.Next(now) {
-		p := t.Owner
+	giveTurn := func(p *proposal) {
+		admitted = true
 		switch {
 		case p.clientGone():
 			gone = append(gone, q.withdraw(p))
@@ -41,10 +46,44 @@ func (q *proposalQueue) admit() {
 			q.makePackable(p)
 		}
 	}
+	if count != nil {
+		if t := q.mu.turns.Counted(count, now); t != nil {
+			giveTurn(t.Owner)
+		}
+	}
+	for t := q.mu.turns.Next(now); t != nil; t = q.mu.turns.Next(now) {
+		giveTurn(t.Owner)
+	}
+	q.wakeCounter()
 	q.mu.Unlock()
 	q.failAll(gone, context.Canceled)
 	if len(withoutSpace) > 0 {
 		go q.askAllowance(withoutSpace) // it reads the store, and the loop must not block
+	}
+	return admitted
+}
+
+// runCounter is the goroutine that counts the ranges of waiting writes. It reads the store, which neither the loop nor
+// the goroutine of a connection may wait for. While it is slow, those writes still get their turns as costly ones.
+func runCounter(n *Node) {
+	for q := n.queue; await(n, q.countWanted); {
+		q.mu.Lock()
+		count := q.mu.turns.NextCount()
+		q.mu.Unlock()
+		if count == nil {
+			continue
+		}
+		count.Run(n.KV().ScanSize)
+		if q.admitAfter(count) { // it wakes the counter again if there is more to count
+			n.loop.signal()
+		}
+	}
+}
+
+// wakeCounter wakes the counter if it has work. The caller holds the lock.
+func (q *proposalQueue) wakeCounter() {
+	if q.mu.turns.WantsCount() {
+		wakeup.Signal(q.countWanted)
 	}
 }
 
@@ -66,12 +105,12 @@ func (p *proposal) clientGone() bool {
 }
 
 // tickTurns drops the writes whose clients have gone while they waited for a turn, and reports a delayed client.
-func (q *proposalQueue) tickTurns(now time.Duration, load admission.Load) {
+func (q *proposalQueue) tickTurns(now time.Duration) {
 	if q.waitingForTurn() > 0 {
 		q.failIf(context.Canceled, func(p *proposal) bool { return p.turn.Waits() && p.clientGone() })
 	}
 	q.mu.Lock()
-	q.mu.turns.Observe(load)
+	q.mu.turns.Observe(q.load())
 	q.mu.turns.Tick(now)
 	t := q.mu.turns.Heaviest()
 	// While no write is applied, the delay is not the fault of a client.

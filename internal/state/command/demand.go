@@ -16,6 +16,9 @@ type Demand struct {
 	Growth     int64 // see Put.Growth
 	Operations int   // compares and operations, in all branches
 	Scans      bool  // its work depends on the stored data, and may be much more than its size suggests
+
+	// Footprint is set for a write that scans, if the current keys of a few ranges decide its work.
+	Footprint *Footprint
 }
 
 // fewReads is the number of single keys that a transaction may read without counting as a scan. Each may be large.
@@ -32,10 +35,16 @@ func (d *Demand) Describe(request any) bool {
 		d.Growth, d.Operations = LeaseGrowth, 1
 	case *DeleteRange:
 		d.Operations, d.Scans = 1, r.Interval.Shape != Point
+		if d.Scans {
+			d.Footprint = &Footprint{Ranges: []Interval{r.Interval}}
+		}
 	case *Txn:
 		d.Growth = r.Growth()
 		if reads := d.addTxn(r); reads > fewReads {
 			d.Scans = true
+		}
+		if d.Scans && d.Operations <= maxFootprintOperations {
+			d.Footprint = footprintOf(r)
 		}
 	default:
 		return false
