@@ -19,7 +19,9 @@ elif [ "$*" != chart ]; then
 fi
 if [[ $* == *chart* ]]; then
 	CHART=full go test -C packaging -count=1 -run TestMajority .
-	released 430b341
+	released 0.2.0 "${HOLDFAST_RELEASED:-}"
+	released last
+	package_released last
 	go build -C test/s3 -o "$work/bin/versitygw" github.com/versity/versitygw/cmd/versitygw
 	go test -C packaging -c -o "$work/bin/kubelettest" ./kubelettest
 fi

@@ -19,9 +19,10 @@ if [ ! -d bin/debian ]; then
 fi
 if [[ $* == *packages* ]]; then
 	# Release 0.2.0 has another /etc/default/holdfast. No earlier build had a version that sorts higher than this one.
-	released 430b341
-	mkdir "$work/dist/released"
-	VERSION=0.3.0+ffffffffffff "$work/released/scripts/release.sh" packages "$work/dist/released" "$work/released/binary"
+	released 0.2.0 "${HOLDFAST_RELEASED:-}"
+	package_released 0.2.0 0.3.0+ffffffffffff
+	released last
+	package_released last
 fi
 for name; do scenario "scripts/systemd/$name.sh"; done
 conclude

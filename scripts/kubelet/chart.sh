@@ -43,4 +43,5 @@ kubectl -n kube-system set resources deployment coredns --requests=cpu=50m # and
 	done
 } | kubectl create --validate=false -f - >/dev/null
 must "CoreDNS is ready" kubectl -n kube-system rollout status deployment/coredns --timeout=5m
-on 1 kubelettest -repository="$repository" -test.v -test.parallel=3 -test.timeout=2h "$@"
+on 1 kubelettest -repository="$repository" -last-chart="$work/released/last/packaging/helm" \
+	-test.v -test.parallel=3 -test.timeout=2h "$@"

@@ -1,5 +1,5 @@
 # Builds the packages and the client with the ledger in $work, and runs scenarios in sandboxes.
-# HOLDFAST_BINARY names a static binary that is built already.
+# HOLDFAST_BINARY names a static binary that is built already, and HOLDFAST_RELEASED one of release 0.2.0.
 # shellcheck shell=bash
 [ "$(id -u)" = 0 ] || { echo "This needs root, for namespaces and cgroups." >&2; exit 1; }
 scripts/packages.sh iproute2 procps curl
@@ -17,15 +17,26 @@ fi
 scripts/release.sh packages "$work/dist" "$work/bin/holdfast"
 go build -trimpath -o "$work/bin/ledger" ./internal/testkit/ledger
 
-# released builds the binary of an earlier commit in $work/released, unless HOLDFAST_RELEASED names it.
+# released puts the sources of a release of scripts/released.sh into $work/released/$1, and its static binary into the
+# file "binary" there. $2 may name a binary that is built already.
 released() {
-	mkdir "$work/released"
-	git archive "$1" | tar -x -C "$work/released"
-	if [ -n "${HOLDFAST_RELEASED:-}" ]; then
-		cp "$HOLDFAST_RELEASED" "$work/released/binary"
+	local tree=$work/released/$1 commit
+	commit=$(scripts/released.sh --commit "$1")
+	mkdir -p "$tree"
+	git archive "$commit" | tar -x -C "$tree"
+	if [ -n "${2:-}" ]; then
+		cp "$2" "$tree/binary"
 	else
-		go build -C "$work/released" -trimpath -buildvcs=false -o binary ./cmd/holdfast
+		go build -C "$tree" -trimpath -buildvcs=false -o binary ./cmd/holdfast
 	fi
+}
+
+# package_released makes the packages and the image's files of such a release in its folder "dist", with that release's
+# own script. $2 may give them another version.
+package_released() {
+	local tree=$work/released/$1
+	mkdir "$tree/dist"
+	VERSION=${2:-} "$tree/scripts/release.sh" packages "$tree/dist" "$tree/binary"
 }
 
 # scenario runs a command in a new sandbox. A failure is noted in $failed, so that the other scenarios still run.

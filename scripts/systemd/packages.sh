@@ -1,25 +1,38 @@
 #!/usr/bin/env bash
-# The life of the package on single machines: an unattended upgrade, removal, encryption, and the takeover of an
+# The life of the package on single machines: unattended upgrades, removal, encryption, and the takeover of an
 # installation by hand.
 # shellcheck disable=SC2154
 . scripts/systemd/machines.sh
-cp "$work"/dist/released/holdfast_*.deb share/released.deb
 cp "$repository/packaging/testdata/released.service" share
 install='apt-get install -y ./holdfast_*.deb'
 setting=HOLDFAST_LISTEN_CLIENT_URLS=http://127.0.0.1:4379
 client='holdfast --endpoints=127.0.0.1:4379'
 
-boot 1
-must "an earlier release runs with a setting" on 1 "apt-get install -y /mnt/released.deb; echo $setting >>/etc/default/holdfast
-	systemctl enable --now holdfast; $client put greeting hello; pidof holdfast >pid"
-must "the upgrade asks nothing, and restarts nothing" on 1 "$install; pidof holdfast | cmp - pid"
-must "the new release has the setting and the data" on 1 "systemctl restart holdfast; $client get greeting | grep hello"
-reach "systemctl shows its health" shows 1 '^Leader, healthy$'
-for signal in KILL TERM; do
-	on 1 "pidof holdfast >pid; systemctl kill --signal=$signal holdfast"
-	reach "it is started again after SIG$signal" on 1 "! pidof holdfast | cmp - pid && $client get greeting"
-done
-must "going back asks nothing" on 1 "apt-get install -y --allow-downgrades /mnt/released.deb; systemctl restart holdfast; $client get greeting | grep hello; $install"
+# upgrade_from takes the machine $2 from the release $1 to this build, back, and forward again.
+upgrade_from() {
+	local release=$1 machine=$2 signal
+	cp "$work/released/$release"/dist/holdfast_*.deb "share/$release.deb"
+	boot "$machine"
+	must "the $release release runs with a setting" on "$machine" "apt-get install -y /mnt/$release.deb
+		echo $setting >>/etc/default/holdfast; systemctl enable --now holdfast; $client put greeting hello
+		pidof holdfast >pid; cp /usr/bin/holdfast earlier"
+	must "the upgrade asks nothing, and restarts nothing" on "$machine" "$install; pidof holdfast | cmp - pid"
+	must "it has replaced the binary" on "$machine" '! cmp /usr/bin/holdfast earlier'
+	must "the new release has the setting and the data" on "$machine" "systemctl restart holdfast
+		$client get greeting | grep hello"
+	reach "systemctl shows its health" shows "$machine" '^Leader, healthy$'
+	for signal in KILL TERM; do
+		on "$machine" "pidof holdfast >pid; systemctl kill --signal=$signal holdfast"
+		reach "it is started again after SIG$signal" on "$machine" "! pidof holdfast | cmp - pid && $client get greeting"
+	done
+	must "going back asks nothing" on "$machine" "apt-get install -y --allow-downgrades /mnt/$release.deb
+		cmp /usr/bin/holdfast earlier; systemctl restart holdfast; $client get greeting | grep hello; $install"
+}
+
+upgrade_from last 4
+halt 4 KILL
+
+upgrade_from 0.2.0 1
 must "the removal stops it" on 1 "apt-get remove -y holdfast; grep $setting /etc/default/holdfast; ! pidof holdfast"
 must "a new installation starts nothing" on 1 "apt-get purge -y holdfast; $install; ! pidof holdfast && ! systemctl is-enabled holdfast"
 must "purging has kept only the data" on 1 'systemctl start holdfast; holdfast get greeting | grep hello'
@@ -35,7 +48,7 @@ halt 2 KILL
 
 boot 3
 unit=/etc/systemd/system/holdfast.service
-must "a member runs with the unit of the first release" on 3 "dpkg-deb --extract /mnt/released.deb files; install files/usr/bin/holdfast /usr/bin
+must "a member runs with the unit of the first release" on 3 "dpkg-deb --extract /mnt/0.2.0.deb files; install files/usr/bin/holdfast /usr/bin
 	cp /mnt/released.service $unit; mkdir /etc/holdfast; echo $setting >/etc/holdfast/holdfast.env
 	systemctl daemon-reload; systemctl start holdfast; $client put greeting hello"
 must "the installation says how to change over" on 3 "$install >printed; grep 'rm $unit' printed | tr -d '\r' >advice; test -s advice"
