@@ -15,8 +15,11 @@ func TestFirstBackupSurvivesAPowerCut(t *testing.T) {
 	check(t, err)
 	f := write(t, d, 0, 10)
 	check(t, errors.Join(d.Close()))
-	chains, err := List(fs.CrashClone(vfs.CrashCloneCfg{}), "backups/holdfast")
+	afterCut := fs.CrashClone(vfs.CrashCloneCfg{})
+	chains, err := List(afterCut, "backups/holdfast")
 	if err != nil || len(chains) != 1 {
 		t.Fatalf("after a power cut %s is gone: %v", f.Name, err)
 	}
+	// The list also has damaged files, so only a read shows that the contents have survived.
+	check(t, chains[0][0].Read(afterCut, "backups/holdfast", func([]byte) error { return nil }))
 }
