@@ -1,31 +1,36 @@
 #!/usr/bin/env bash
-# Runs etcd's own end-to-end tests with Holdfast in place of the etcd binary. It takes about an hour. Each test runs
-# in its own process, with a time limit of ETCD_E2E_SECONDS (default 300), or a minute if it is known to fail.
-# ETCD_E2E_TESTS is a regular expression for names such as common/TestTxnSucc and e2e/TestCtlV3Elect, to run only some
-# tests. The script fails if a test fails that test/etcd/differences.txt does not list. As root, it uses its own
+# Runs etcd's own end-to-end tests with Holdfast in place of the etcd binary. It takes about an hour. Each test runs in
+# its own process, for at most ETCD_E2E_SECONDS (default 300). A listed test gets half of that, because some wait for
+# ever. ETCD_E2E_TESTS is a regular expression for names such as common/TestTxnSucc and e2e/TestCtlV3Elect, to run only
+# some tests. The script fails for each failure that test/etcd/differences.txt does not allow. As root, it uses its own
 # network namespace.
 set -euo pipefail
+
+# kill_leftovers kills the processes that run a program from the folder bin of the current directory.
+kill_leftovers() {
+	local process program
+	for process in /proc/[0-9]*; do
+		for program in bin/*; do
+			if [ "$process/exe" -ef "$program" ]; then kill -9 "${process#/proc/}" 2>/dev/null || true; fi
+		done
+	done
+}
 
 # run runs the tests that build has put into the directory $1.
 run() {
 	local name result limit failed=0
 	cd "$1"
-	trap 'pkill -9 -f "$PWD/bin/etcd"; exit 130' INT TERM
+	trap 'kill_leftovers; exit 130' INT TERM
 	[ "$(id -u)" != 0 ] || ip link set lo up
 	while read -r name; do
-		result=FAILED
 		limit=${ETCD_E2E_SECONDS:-${ETCD_SECONDS:-300}}
-		! grep -q "^$name " differences || limit=60
-		(cd "tests/${name%/*}" && exec timeout --foreground -k 5 "$limit" "$1/${name%/*}.test" -bin-dir "$1/bin" -test.v -test.run "^${name#*/}\$") >log 2>&1 || true
-		pkill -9 -f "$1/bin/etcd" || true
+		! grep -q "^$name " differences || limit=$(((limit + 1) / 2))
+		(cd "tests/${name%/*}" && exec "$1/${name%/*}.test" -bin-dir "$1/bin" \
+			-test.v -test.timeout "${limit}s" -test.run "^${name#*/}\$") >log 2>&1 || true
+		kill_leftovers
 		# Use the result in the log and not the exit code, because the test process may end before
 		# the servers that it has stopped.
-		! grep -q "^--- PASS: ${name#*/} " log || result=passed
-		if grep -q "^--- SKIP: ${name#*/} " log; then
-			result=skipped
-		elif grep -q "^$name " differences; then
-			[ $result = passed ] && result="passed, though it is listed as a difference" || result="failed, as listed"
-		elif [ $result = FAILED ]; then
+		if ! result=$(./etcdverdict differences "$name" <log); then
 			failed=1
 			mkdir -p "$1/failed/${name%/*}"
 			cp log "$1/failed/$name"
@@ -41,6 +46,7 @@ run() {
 build() {
 	local kind
 	go build -o "$1/bin/etcd" ./cmd/holdfast
+	go build -o "$1/" ./internal/testkit/etcdverdict
 	cp test/etcd/differences.txt "$1/differences"
 	cd test/etcd
 	go build -o "$1/bin/" go.etcd.io/etcd/etcdctl/v3 go.etcd.io/etcd/etcdutl/v3
