@@ -49,6 +49,20 @@ func TestQueue(t *testing.T) {
 	}
 }
 
+// Each short run meets nearly the same number of slow flushes.
+func TestFlushesAreFair(t *testing.T) {
+	q, now := queue{model: DiskModel{Flush: Latency{Spike: ms, SpikeShare: 0.5}}}, epoch
+	for range 100 {
+		began := now
+		for range 40 {
+			now = q.flush(now)
+		}
+		if slow := int(now.Sub(began) / ms); slow < 18 || slow > 22 {
+			t.Fatalf("%d of 40 flushes were slow", slow)
+		}
+	}
+}
+
 // A link adds its delay to the time that its bandwidth needs, and drops what its queue cannot hold (H1).
 func TestWire(t *testing.T) {
 	w := newWire(Link{Delay: Latency{Min: 30 * ms}, BitsPerSecond: 8e6, Queue: 4 * ms})

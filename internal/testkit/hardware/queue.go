@@ -1,6 +1,7 @@
 package hardware
 
 import (
+	"math/rand/v2"
 	"sync"
 	"time"
 )
@@ -32,6 +33,17 @@ type queue struct {
 	free     time.Time // when all requests so far are served
 	head     int64     // where the last one ended
 	stallEnd time.Time
+	flushes  evenSource
+}
+
+// evenSource steps through [0, 1) by the golden ratio, so each short stretch has its share of high and low numbers. A
+// slow device flushes only some dozen times in a run. With random numbers, luck would decide which server is faster.
+type evenSource uint64
+
+// Uint64 implements rand.Source. Float64 uses the low 53 bits.
+func (s *evenSource) Uint64() uint64 {
+	*s += 0x9e3779b97f4a7c15
+	return uint64(*s) >> 11
 }
 
 // A change is what a Disk sends to the process of its device. The answer is the Counters.
@@ -81,7 +93,7 @@ func (q *queue) flush(now time.Time) time.Time {
 	if q.model.Flush == (Latency{}) {
 		return now // without a cache, a flush does not wait for other requests
 	}
-	return q.occupy(now, q.model.Flush.Draw(nil))
+	return q.occupy(now, q.model.Flush.Draw(rand.New(&q.flushes)))
 }
 
 func (q *queue) transfer(now time.Time, limits Limits, offset, size int64) time.Time {
