@@ -1,0 +1,78 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+)
+
+// A measurer runs a pair with one server.
+type measurer func(pair, role) (result, error)
+
+// compareAll prints each run and a summary, and reports whether all pairs have passed.
+func compareAll(ctx context.Context, out io.Writer, pairs []pair, measure measurer) (passed bool) {
+	var summary strings.Builder
+	passed = true
+	for _, p := range pairs {
+		var findings []string
+		err := ctx.Err()
+		if err == nil {
+			findings, err = compare(out, p, measure)
+		}
+		switch {
+		case err != nil:
+			fmt.Fprintf(&summary, "FAILED  %s was not measured: %v\n", p.name, err)
+		case len(findings) > 0:
+			fmt.Fprintf(&summary, "FAILED  %s\n          %s\n", p.name, strings.Join(findings, "\n          "))
+		default:
+			fmt.Fprintf(&summary, "ok      %s\n", p.name)
+		}
+		passed = passed && err == nil && len(findings) == 0
+	}
+	fmt.Fprintf(out, "\n%s", &summary)
+	return passed
+}
+
+// compare returns the findings that two runs of a pair share (W4). The second run has the opposite order, so that a
+// machine that gets slower or faster does not hit the same server twice.
+func compare(out io.Writer, p pair, measure measurer) ([]string, error) {
+	once := func(title string, order ...role) (findings []string, err error) {
+		var results [roles]result
+		for _, r := range order {
+			if results[r], err = measure(p, r); err != nil {
+				return nil, fmt.Errorf("%s: %w", r, err)
+			}
+		}
+		report(out, title, results)
+		return judge(results), nil
+	}
+	first, err := once(p.name, build, release, etcd)
+	if len(first) == 0 {
+		return nil, err
+	}
+	second, err := once(p.name+", again", etcd, release, build)
+	return slices.DeleteFunc(second, func(finding string) bool { return !slices.Contains(first, finding) }), err
+}
+
+func report(out io.Writer, title string, results [roles]result) {
+	fmt.Fprintf(out, "\n%-36s %10s %10s %10s\n", title, build, release, etcd)
+	for _, f := range figuresOf(results) {
+		fmt.Fprintf(out, "  %-34s %10.1f %10.1f %10.1f", f.name, f.values[build], f.values[release], f.values[etcd])
+		for _, other := range f.worseThan() {
+			fmt.Fprintf(out, "  (%s allows %.1f)", other, f.margins[other].limit(f.values[other]))
+		}
+		if len(f.margins) == 0 {
+			fmt.Fprint(out, "  (not judged)")
+		}
+		fmt.Fprintln(out)
+	}
+	for r := range roles {
+		for _, kind := range kindsOf(results) {
+			if o := results[r].outcomes[kind]; o.failed > 0 {
+				fmt.Fprintf(out, "  %s, %s: %d of %d failed; first: %v\n", r, kind, o.failed, o.count, o.firstError)
+			}
+		}
+	}
+}

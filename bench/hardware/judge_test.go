@@ -1,0 +1,98 @@
+package main
+
+import (
+	"errors"
+	"io"
+	"slices"
+	"testing"
+	"time"
+)
+
+// timed returns 1,000 requests of 10 ms, of which some take another time.
+func timed(some int, milliseconds time.Duration) outcome {
+	o := outcome{count: 1000, took: slices.Repeat([]time.Duration{10 * time.Millisecond}, 1000)}
+	for i := range some {
+		o.took[i] = milliseconds * time.Millisecond
+	}
+	return o
+}
+
+func failing(failed int) outcome { return outcome{count: 1000, failed: failed} }
+
+func with(kind string, o outcome) result { return result{outcomes: map[string]outcome{kind: o}} }
+
+func costing(r result, c costs) result { return result{r.outcomes, c} }
+
+// Each margin passes what is within it, and fails what is beyond it.
+func TestJudge(t *testing.T) {
+	put := func(o outcome) result { return with("put", o) }
+	renew := func(milliseconds time.Duration) result { return with(renewal, timed(1000, milliseconds)) }
+	good, slow := put(timed(0, 0)), put(timed(1000, 500))
+	cheap, dear := costs{100, 100, 100}, costs{116, 126, 122}
+	for _, c := range []struct {
+		name                 string
+		build, release, etcd result
+		want                 []string
+	}{
+		{"equal", good, good, good, nil},
+		{"a little slower", put(timed(1000, 13)), good, good, nil},
+		{"median", put(timed(1000, 14)), slow, good, []string{"put: median in ms is worse than with etcd"}},
+		{"p90", put(timed(110, 21)), good, slow, []string{"put: p90 in ms is worse than with release"}},
+		{"p99", put(timed(15, 41)), good, slow, []string{"put: p99 in ms is worse than with release"}},
+		{"within the sampling error", put(timed(12, 500)), good, good, nil},
+		{"one failure", put(failing(1)), put(failing(1)), good, []string{"put: % failed is worse than with etcd"}},
+		{"more failures", put(failing(126)), put(failing(100)), put(failing(101)),
+			[]string{"put: % failed is worse than with release"}},
+		{"all servers fail", put(failing(1000)), put(failing(1000)), result{}, []string{"put never succeeds"}},
+		{"never reached", result{}, result{}, good,
+			[]string{"put: % failed is worse than with etcd", "put never succeeds"}},
+		{"the others never reach it", good, result{}, result{}, nil},
+		{"stored renewals", renew(113), renew(113), renew(10), nil},
+		{"slow renewals", renew(114), renew(114), renew(10), []string{"renew: median in ms is worse than with etcd"}},
+		{"slower renewals", renew(14), renew(10), renew(10),
+			[]string{"renew: median in ms is worse than with release"}},
+		{"only etcd is cheaper", costing(good, costs{115, 124, 120}), costing(good, cheap), good, nil},
+		{"costs have risen", costing(good, dear), costing(good, cheap), good, []string{
+			"syncs a second is worse than with release",
+			"kB written a second is worse than with release",
+			"ms of CPU a second is worse than with release",
+		}},
+		{"the release has done less", costing(good, dear), costing(put(failing(101)), cheap), good, nil},
+	} {
+		if got := judge([roles]result{c.build, c.release, c.etcd}); !slices.Equal(got, c.want) {
+			t.Errorf("%s: got %q, want %q", c.name, got, c.want)
+		}
+	}
+}
+
+// A pair fails if a finding recurs (W4), or if it cannot be measured. A later pair that passes does not hide that.
+func TestRepetition(t *testing.T) {
+	good, slow, failed := with("put", timed(0, 0)), with("put", timed(1000, 50)), with("put", failing(1))
+	for _, c := range []struct {
+		name   string
+		runs   []result // of the build; a further run has an error
+		passed bool
+	}{
+		{"good", []result{good}, true},
+		{"slow once", []result{slow, good}, true},
+		{"two different findings", []result{slow, failed}, true},
+		{"slow twice", []result{slow, slow}, false},
+		{"no first run", nil, false},
+		{"no second run", []result{slow}, false},
+	} {
+		measure := func(p pair, r role) (next result, err error) {
+			if r != build || p.name == "later" {
+				return good, nil
+			}
+			if len(c.runs) == 0 {
+				return result{}, errors.New("it does not start")
+			}
+			next, c.runs = c.runs[0], c.runs[1:]
+			return next, nil
+		}
+		passed := compareAll(t.Context(), io.Discard, []pair{{name: c.name}, {name: "later"}}, measure)
+		if passed != c.passed || len(c.runs) > 0 {
+			t.Errorf("%s: passed is %v, and %d runs are left", c.name, passed, len(c.runs))
+		}
+	}
+}

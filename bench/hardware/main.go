@@ -1,0 +1,102 @@
+// Command hardware runs ordinary work on models of users' disks and links, and compares this build with etcd and with
+// the last release. docs/dev/hardware.md describes its use.
+//
+//	W1  All servers get the same requests at the same times, on new hardware, with their default settings.
+//	W2  A slow server does not delay later requests, except those of the sequential client.
+//	W3  A failed request counts as having taken the whole time limit, so failing never looks fast.
+//	W4  A pair fails if the same figure is beyond its margin, against the same server, in two runs.
+//
+// It exits with 1 if a pair fails or cannot be measured, and with 2 if it cannot begin.
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"os/exec"
+	"os/signal"
+	"syscall"
+	"time"
+
+	"holdfast/internal/testkit/hardware"
+	"holdfast/internal/testkit/launch"
+)
+
+var (
+	buildFlag   = flag.String("build", "", "the `binary` under test (default: this checkout)")
+	releaseFlag = flag.String("release", "", "the `binary` of a release (default: the last one)")
+	etcdFlag    = flag.String("etcd", "", "the `binary` of etcd (default: 3.7, built from source)")
+	lengthFlag  = flag.Duration("length", 25*time.Second, "how long each server is measured in each pair")
+)
+
+func main() {
+	hardware.Init()
+	flag.Usage = func() {
+		fmt.Fprintf(os.Stderr, "Usage: hardware [flags] [WORK@HARDWARE ...]\n%s\n", choices())
+		flag.PrintDefaults()
+	}
+	flag.Parse()
+	passed, err := run()
+	if err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		os.Exit(2)
+	}
+	if !passed {
+		os.Exit(1)
+	}
+}
+
+func run() (passed bool, err error) {
+	pairs, err := pairsNamed(flag.Args())
+	if err != nil {
+		return false, err
+	}
+	if *lengthFlag < time.Second || *lengthFlag > time.Hour {
+		return false, fmt.Errorf("the length is %v, and must be from a second to an hour", *lengthFlag)
+	}
+	if os.Geteuid() != 0 {
+		return false, hardware.ErrUnavailable
+	}
+	servers, err := findServers()
+	if err != nil {
+		return false, err
+	}
+	dir, err := os.MkdirTemp("", "hardware")
+	if err != nil {
+		return false, err
+	}
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	passed = compareAll(ctx, os.Stdout, pairs, func(p pair, r role) (result, error) {
+		return measure(ctx, p, servers[r], dir, *lengthFlag)
+	})
+	if !passed {
+		fmt.Println("The members' logs are in", dir)
+		return false, nil
+	}
+	return true, os.RemoveAll(dir)
+}
+
+// findServers returns the binaries that the flags name, and builds the others.
+func findServers() (servers [roles]launch.Server, err error) {
+	find := func(r role, given launch.Server, usual func() (launch.Server, error)) (err error) {
+		if servers[r] = given; given.Binary == "" {
+			servers[r], err = usual()
+		} else {
+			_, err = exec.LookPath(given.Binary)
+		}
+		servers[r].Name = r.String()
+		if err == nil {
+			fmt.Printf("%-8s %s\n", r, servers[r].Binary)
+		}
+		return err
+	}
+	err = errors.Join(
+		find(build, launch.Holdfast(*buildFlag), launch.ThisBuild),
+		find(release, launch.Holdfast(*releaseFlag), launch.LastRelease),
+		find(etcd, launch.Etcd(*etcdFlag), func() (launch.Server, error) { return launch.EtcdVersion("3.7") }),
+	)
+	return servers, err
+}

@@ -1,0 +1,80 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+)
+
+// A work is what the clients of one kind of user do.
+type work struct {
+	// prepare creates the clients and their data, and returns the part that is measured.
+	prepare func(ctx context.Context, l *load) (run func(), err error)
+	// unpaced means that a faster server gets more requests.
+	unpaced bool
+}
+
+var works = map[string]work{
+	"kubernetes": {prepare: kubernetes},
+	"patroni":    {prepare: patroni},
+	"registry":   {prepare: registry},
+	"locks":      {prepare: locks},
+	"sequential": {prepare: sequential, unpaced: true},
+}
+
+// A setup is a cluster's hardware, in the names of package hardware.
+type setup struct {
+	members     int
+	disk, links string
+}
+
+var setups = map[string]setup{
+	"fast":             {3, "fast", ""},
+	"good-volume":      {3, "good-volume", ""},
+	"small-volume":     {3, "small-volume", ""},
+	"uneven-storage":   {1, "uneven-storage", ""},
+	"stalling-storage": {1, "stalling-storage", ""},
+	"hard-disk":        {3, "hard-disk", ""},
+	"sd-card":          {1, "sd-card", ""},
+	"zones":            {3, "good-volume", "zones"},
+	"regions":          {3, "good-volume", "regions"},
+	"lossy":            {3, "good-volume", "lossy"},
+}
+
+// usualPairs run if none is named.
+var usualPairs = []string{
+	"kubernetes@small-volume", "kubernetes@sd-card", "kubernetes@zones",
+	"patroni@hard-disk", "patroni@regions",
+	"registry@small-volume", "registry@zones",
+	"locks@uneven-storage", "locks@stalling-storage", "locks@regions",
+	"sequential@good-volume", "sequential@hard-disk",
+}
+
+type pair struct {
+	name string
+	work
+	setup
+}
+
+func pairsNamed(names []string) (pairs []pair, err error) {
+	if len(names) == 0 {
+		names = usualPairs
+	}
+	for _, name := range names {
+		workName, setupName, _ := strings.Cut(name, "@")
+		w, isWork := works[workName]
+		s, isSetup := setups[setupName]
+		if !isWork || !isSetup {
+			return nil, fmt.Errorf("%q is no pair: write WORK@HARDWARE\n%s", name, choices())
+		}
+		pairs = append(pairs, pair{name, w, s})
+	}
+	return pairs, nil
+}
+
+func choices() string {
+	return fmt.Sprintf("work: %s\nhardware: %s",
+		strings.Join(slices.Sorted(maps.Keys(works)), ", "), strings.Join(slices.Sorted(maps.Keys(setups)), ", "))
+}
