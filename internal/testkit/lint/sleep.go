@@ -15,7 +15,6 @@ var sleepers = map[string]string{
 	"internal/cli/admin/archive_test.go":                   onlyInBubbles,
 	"internal/daemon/incidents_test.go":                    onlyInBubbles,
 	"internal/daemon/onefulldisk_test.go":                  onlyInBubbles,
-	"internal/daemon/reclaim_test.go":                      onlyInBubbles,
 	"internal/daemon/wrongguess_test.go":                   onlyInBubbles,
 	"internal/daemon/mistakes_test.go":                     onlyInBubbles,
 	"internal/daemon/restored_test.go":                     onlyInBubbles,
