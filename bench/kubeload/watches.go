@@ -183,7 +183,7 @@ func (all *Watches) close() {
 	}
 }
 
-// await waits until condition returns nil, at most for watchTimeout.
+// await waits until condition returns nil, at most for load.WatchTimeout.
 func await(ctx context.Context, condition func() error) error {
 	deadline := time.Now().Add(load.WatchTimeout)
 	for {

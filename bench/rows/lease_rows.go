@@ -109,7 +109,7 @@ func refresh(stream pb.Lease_LeaseKeepAliveClient, id int64) error {
 	return err
 }
 
-// openKeepAlives opens streams, with clientsPerConnection on each connection.
+// openKeepAlives opens streams, with load.ClientsPerConnection on each connection.
 func openKeepAlives(
 	ctx context.Context, v *launch.Member, number int,
 ) (streams []pb.Lease_LeaseKeepAliveClient, closeAll func(), err error) {
