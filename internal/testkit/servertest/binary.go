@@ -52,10 +52,12 @@ func Run(t testing.TB, stdin string, args ...string) Result {
 	t.Helper()
 	var stdout, stderr bytes.Buffer
 	cmd := exec.Command(Binary(t), args...)
-	cmd.Env = launch.Environment()
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(stdin), &stdout, &stderr
-	launch.Tie(cmd)
-	if err := cmd.Run(); err != nil {
+	process, err := launch.Start(cmd)
+	if err == nil {
+		err = process.Wait()
+	}
+	if err != nil {
 		if _, exited := errors.AsType[*exec.ExitError](err); !exited {
 			t.Fatalf("run holdfast %s: %v", strings.Join(args, " "), err)
 		}

@@ -1,13 +1,17 @@
 package servertest
 
 import (
-	"errors"
+	"context"
 	"fmt"
 	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
 	"testing"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"holdfast/internal/testkit/launch"
 )
 
 // Member describes one of several servers. The test chooses the URLs, with FreeAddress or in its
@@ -21,12 +25,13 @@ type Member struct {
 	Through []string // a command that replaces itself with the binary, such as "ip netns exec NAME"
 }
 
-func (m *Member) args() []string {
+// args returns the arguments before Flags. They leave the cluster to those.
+func (m Member) args() []string {
 	if m.Client == "" { // the flags say everything
-		return append([]string{"serve", "--data-dir", m.DataDir}, m.Flags...)
+		return []string{"serve", "--data-dir", m.DataDir}
 	}
-	return append([]string{"serve", "--name", m.Name, "--data-dir", m.DataDir,
-		"--listen-client-urls", m.Client, "--advertise-client-urls", m.Client, "--listen-peer-urls", m.Peer, "--log-format", "json"}, m.Flags...)
+	return []string{"serve", "--name", m.Name, "--data-dir", m.DataDir, "--log-format", "json",
+		"--listen-client-urls", m.Client, "--advertise-client-urls", m.Client, "--listen-peer-urls", m.Peer}
 }
 
 // Members describes the n members of a new cluster, m0 and so on, with free ports and their own
@@ -70,45 +75,44 @@ func StartCluster(t testing.TB, members []Member) []*Server {
 // server.
 func NewMember(t testing.TB, m Member) *Server {
 	t.Helper()
-	s := &Server{t: t, dataDir: m.DataDir, client: m.Client, peer: m.Peer, own: &m, output: &output{}}
-	t.Cleanup(func() {
-		s.close()
-		logIfFailed(t, "member "+m.Name, s.Output())
-	})
-	return s
+	server := launch.Server{Name: "member", Command: func(*launch.Member) []string {
+		return slices.Concat(m.Through, []string{Binary(t)}, m.args())
+	}}
+	_, client, _ := strings.Cut(m.Client, "://")
+	member := &launch.Member{Server: server, Name: m.Name, Dir: m.DataDir, Client: client, Flags: m.Flags}
+	return newServer(t, member, m.Client)
 }
 
 // Launch starts a server that is not running, and does not wait for it.
 func (s *Server) Launch() {
 	s.t.Helper()
-	if s.process != nil {
+	if s.member.Process != nil {
 		s.t.Fatal("the server runs already")
 	}
-	if err := s.launch(); err != nil {
+	if err := s.member.Start(); err != nil {
 		s.t.Fatalf("the server was not started: %v", err)
 	}
 }
 
 // Ready waits until a launched server answers a serializable read.
 func (s *Server) Ready() error {
-	if s.process == nil {
-		return errors.New("the server does not run")
-	}
-	return s.ready(s.process)
+	ctx, cancel := context.WithTimeout(context.Background(), readyTimeout)
+	defer cancel()
+	return s.member.Ready(ctx, clientv3.WithSerializable())
 }
 
 // SetFlags replaces the flags of a server that NewMember has returned. They take effect at its next
 // start.
-func (s *Server) SetFlags(flags ...string) { s.own.Flags = flags }
+func (s *Server) SetFlags(flags ...string) { s.member.Flags = flags }
 
 // Signal sends a signal, such as SIGSTOP or SIGCONT, to the server's process, and does not wait for
 // its effect.
 func (s *Server) Signal(signal syscall.Signal) {
 	s.t.Helper()
-	if s.process == nil {
+	if s.member.Process == nil {
 		s.t.Fatal("the server does not run")
 	}
-	if err := s.process.Signal(signal); err != nil {
+	if err := s.member.Signal(signal); err != nil {
 		s.t.Fatalf("signal %v: %v", signal, err)
 	}
 }
@@ -126,4 +130,4 @@ func (s *Server) End() {
 }
 
 // Alive reports whether the server's process is running.
-func (s *Server) Alive() bool { return s.process != nil && s.process.Running() }
+func (s *Server) Alive() bool { return s.member.Running() }

@@ -24,20 +24,12 @@
 package servertest
 
 import (
-	"context"
 	"crypto/tls"
 	"errors"
-	"os/exec"
 	"path/filepath"
 	"syscall"
 	"testing"
 	"time"
-
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	clientv3 "go.etcd.io/etcd/client/v3"
-	"go.uber.org/zap"
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/backoff"
 
 	"holdfast/internal/testkit/launch"
 )
@@ -48,16 +40,10 @@ const readyTimeout = 60 * time.Second
 // Server is a holdfast server. Only the test's goroutine may call its methods, except Output,
 // Endpoint and DataDir.
 type Server struct {
-	t       testing.TB
-	flags   []string
-	tls     *tls.Config // for the readiness check; nil without TLS
-	client  string      // URL
-	peer    string      // URL
-	dataDir string
-	output  *output
-
-	own     *Member         // set if it is one of several members; nil if it is the only member of its cluster
-	process *launch.Process // nil while it is not running
+	t        testing.TB
+	member   *launch.Member // its Process is nil after the test has ended it, or has waited for its end
+	endpoint string
+	output   *output
 }
 
 // Start starts a cluster of one member in a new data directory, and waits until it answers. flags
@@ -82,26 +68,35 @@ func StartIn(t testing.TB, dataDir string, flags ...string) *Server {
 
 func start(t testing.TB, dataDir string, config *tls.Config, flags []string) *Server {
 	t.Helper()
-	scheme := "http://"
+	m := &launch.Member{Server: launch.Holdfast(Binary(t)), Name: "default", Dir: dataDir,
+		Client: FreeAddress(t), Peer: FreeAddress(t), Flags: flags}
 	if config != nil {
-		scheme = "https://"
+		m.TLS = &launch.TLS{Client: config}
 	}
-	s := &Server{t: t, flags: flags, tls: config, client: scheme + FreeAddress(t), peer: "http://" + FreeAddress(t), dataDir: dataDir, output: &output{}}
-	t.Cleanup(func() {
-		s.close()
-		logIfFailed(t, "the server", s.Output())
-	})
+	s := newServer(t, m, m.ClientURL())
 	if err := s.run(); err != nil {
 		t.Fatalf("the server did not come up: %v\nIt wrote:\n%s", err, s.Output())
 	}
 	return s
 }
 
+// newServer returns a server that the test's cleanup ends.
+func newServer(t testing.TB, m *launch.Member, endpoint string) *Server {
+	s := &Server{t: t, member: m, endpoint: endpoint, output: &output{}}
+	m.Output = s.output
+	t.Cleanup(func() {
+		m.Close()
+		m.Process = nil
+		logIfFailed(t, m.String(), s.Output())
+	})
+	return s
+}
+
 // Endpoint returns the client URL of the server.
-func (s *Server) Endpoint() string { return s.client }
+func (s *Server) Endpoint() string { return s.endpoint }
 
 // DataDir returns the server's data directory.
-func (s *Server) DataDir() string { return s.dataDir }
+func (s *Server) DataDir() string { return s.member.Dir }
 
 // Output returns what the server has written to standard output and standard error in all its runs.
 // If that is very long, it returns only the end.
@@ -109,10 +104,10 @@ func (s *Server) Output() string { return s.output.String() }
 
 // Pid returns the id of the server's process, or 0 if it is not running.
 func (s *Server) Pid() int {
-	if s.process == nil {
+	if s.member.Process == nil {
 		return 0
 	}
-	return s.process.Cmd.Process.Pid
+	return s.member.Pid()
 }
 
 // Kill ends the server with SIGKILL and waits until it has ended. It does nothing if the server is
@@ -144,13 +139,13 @@ func (s *Server) Restart() {
 // Wait waits until the server ends by itself, and returns its exit error. This is nil for exit code
 // 0.
 func (s *Server) Wait(timeout time.Duration) error {
-	if s.process == nil {
+	if s.member.Process == nil {
 		return nil
 	}
 	select {
-	case <-s.process.Done():
-		err := s.process.Wait()
-		s.process = nil
+	case <-s.member.Done():
+		err := s.member.Wait()
+		s.member.Process = nil
 		return err
 	case <-time.After(timeout):
 		return errors.New("the server still runs")
@@ -159,97 +154,22 @@ func (s *Server) Wait(timeout time.Duration) error {
 
 // run starts the process and waits until it answers.
 func (s *Server) run() error {
-	if err := s.launch(); err != nil {
+	if err := s.member.Start(); err != nil {
 		return err
 	}
-	if err := s.ready(s.process); err != nil {
+	if err := s.Ready(); err != nil {
 		s.end(syscall.SIGKILL)
 		return err
 	}
 	return nil
 }
 
-func (s *Server) launch() error {
-	if s.own != nil {
-		return s.exec(append(s.own.Through, append([]string{Binary(s.t)}, s.own.args()...)...))
-	}
-	args := []string{Binary(s.t), "serve",
-		"--data-dir", s.dataDir,
-		"--listen-client-urls", s.client, "--advertise-client-urls", s.client,
-		"--listen-peer-urls", s.peer, "--initial-advertise-peer-urls", s.peer,
-		"--initial-cluster", "default=" + s.peer,
-		"--log-format", "json",
-	}
-	return s.exec(append(args, s.flags...))
-}
-
-func (s *Server) exec(args []string) (err error) {
-	cmd := exec.Command(args[0], args[1:]...)
-	cmd.Stdout, cmd.Stderr = s.output, s.output
-	s.process, err = launch.Start(cmd)
-	return err
-}
-
-// ready waits until the server answers a serializable read, which needs no leader.
-func (s *Server) ready(p *launch.Process) error {
-	// The first attempts fail because the server does not listen yet. With gRPC's usual pause of a
-	// second, tests would spend most of their time waiting.
-	pause := backoff.Config{BaseDelay: 5 * time.Millisecond, Multiplier: 1.5, MaxDelay: 100 * time.Millisecond}
-	client, err := clientv3.New(clientv3.Config{
-		Endpoints:   []string{s.client},
-		TLS:         s.tls,
-		Logger:      zap.NewNop(),
-		DialOptions: []grpc.DialOption{grpc.WithConnectParams(grpc.ConnectParams{Backoff: pause, MinConnectTimeout: time.Second})},
-	})
-	if err != nil {
-		return err
-	}
-	defer client.Close()
-	ctx, cancel := context.WithTimeout(context.Background(), readyTimeout)
-	defer cancel()
-	go func() {
-		select {
-		case <-p.Done():
-			cancel()
-		case <-ctx.Done():
-		}
-	}()
-	for {
-		attempt, stop := context.WithTimeout(ctx, time.Second)
-		_, err := client.Get(attempt, "ready", clientv3.WithSerializable())
-		stop()
-		switch {
-		case err == nil, errors.Is(err, rpctypes.ErrUserEmpty): // with authentication enabled, this answer is enough
-			return nil
-		case !p.Running():
-			return errors.New("it ended by itself: " + exitText(p.Wait()))
-		case ctx.Err() != nil:
-			return errors.New("no answer within " + readyTimeout.String() + ": " + err.Error())
-		}
-	}
-}
-
 // end ends the process with a signal, as launch.Process.End does.
 func (s *Server) end(signal syscall.Signal) error {
-	p := s.process
+	p := s.member.Process
 	if p == nil {
 		return nil
 	}
-	s.process = nil
+	s.member.Process = nil
 	return p.End(signal)
-}
-
-// close ends the process at the end of the test.
-func (s *Server) close() {
-	if s.process != nil {
-		s.process.Close()
-		s.process = nil
-	}
-}
-
-func exitText(err error) string {
-	if err == nil {
-		return "exit status 0"
-	}
-	return err.Error()
 }
