@@ -54,7 +54,7 @@ func (l *load) killLeader() (first time.Duration) {
 	killed := p.now()
 	first, ok := p.first(killed)
 	if !ok {
-		f.t.Fatalf("no write after the leader %s was killed", leader.name)
+		f.t.Fatalf("no write after the leader %s was killed", leader.Name)
 	}
 	f.restart(leader)
 	return first
@@ -74,7 +74,7 @@ func (l *load) stopLeader() (gap time.Duration) {
 	asked := p.now()
 	f.stop(leader)
 	if _, ok := p.first(p.now()); !ok {
-		f.t.Fatalf("no write after the leader %s has stopped", leader.name)
+		f.t.Fatalf("no write after the leader %s has stopped", leader.Name)
 	}
 	f.pass(100 * time.Millisecond)
 	gap = p.gap(asked)
@@ -149,7 +149,7 @@ func TestThreeIntegration(t *testing.T) {
 	f.pass(3 * f.election)
 	// With a higher term it would depose the leader when it comes back. On a busy machine the others
 	// may hold an election of their own, so the leader need not stay.
-	if status, err := follower.client.Status(servertest.Within(t), follower.Endpoint()); err != nil || status.RaftTerm > f.term() {
+	if status, err := follower.Status(servertest.Within(t)); err != nil || status.RaftTerm > f.term() {
 		t.Errorf("a follower that is cut off has a higher term than the leader, which pre-vote should prevent: %v, %v", status, err)
 	}
 	f.heal()

@@ -5,10 +5,9 @@
 //
 // Tests can rely on these properties:
 //
-//	C1  Every link between two members goes through a proxy of the test. The proxy can hold back
-//	    the data in one direction or both, like a network that loses all packets: connections stay
-//	    open, but nothing arrives. In network namespaces, the kernel does the same with blackhole
-//	    routes and disabled interfaces. The proxy of a killed member refuses connections.
+//	C1  Package launch cuts the links, in one direction or both: connections stay open, but nothing
+//	    arrives. Most tests use its relays, which need no root. In network namespaces, the kernel
+//	    drops the packets. The relay of a killed member refuses connections.
 //	C2  The history has every request of every client. Its moments come from a single counter,
 //	    which is read before a request is sent and after its answer has arrived.
 //	C3  A failing test writes its history to a file and logs the path.

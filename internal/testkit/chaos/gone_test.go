@@ -2,66 +2,33 @@ package chaos
 
 import (
 	"context"
-	"net"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"holdfast/internal/testkit/launch"
 	"holdfast/internal/testkit/servertest"
 	"holdfast/internal/testkit/sim/check"
 )
 
-// refuse closes the port of a member's proxy, or opens it again. Open connections stay.
-func (l *links) refuse(member int, on bool) {
-	l.mu.Lock()
-	p := l.proxies[member]
-	l.mu.Unlock()
-	switch {
-	case on && p.listener != nil:
-		p.listener.Close()
-		p.listener = nil
-	case !on && p.listener == nil:
-		l.listen(member, p)
-	}
-}
-
 // reset closes the connections between two members, whichever has opened them.
-func (l *links) reset(a, b int) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for conn, ends := range l.conns {
-		if ends == [2]int{a, b} || ends == [2]int{b, a} {
-			conn.Close()
-		}
-	}
-}
-
-// proxy is the port at which the other members reach one member.
-type proxy struct {
-	address, target string
-	listener        net.Listener // nil while connections are refused
-}
-
-// refuse makes the address of a member refuse connections, as the kernel does when its process has
-// ended. Without proxies the kernel does that itself.
-func (f *fleet) refuse(b *box, on bool) {
-	if l, proxied := f.network.(*links); proxied {
-		l.refuse(b.index, on)
-	}
+func reset(a, b *box) {
+	a.Relay().Reset(b.Member)
+	b.Relay().Reset(a.Member)
 }
 
 // firewall makes a living member look gone to others: their connections are reset, it cannot open
 // new ones, and theirs are refused. The returned function ends that.
 func (f *fleet) firewall(b *box, others ...*box) (end func()) {
-	l := f.network.(*links)
 	f.record.event(check.FaultBegins, b, "a firewall rejects its connections")
-	l.refuse(b.index, true)
+	b.Relay().Refuse()
 	for _, other := range others {
-		l.set(b.index, other.index, true)
-		l.reset(b.index, other.index)
+		f.begun(f.cluster.Cut(launch.Link{From: b.Member, To: other.Member}))
+		reset(b, other)
 	}
 	return func() {
-		l.refuse(b.index, false)
+		f.must(b.Relay().Listen())
 		f.heal()
 	}
 }
@@ -72,7 +39,7 @@ func (f *fleet) term() uint64 {
 	leader := f.leader()
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
-	status, err := leader.client.Status(ctx, leader.Endpoint())
+	status, err := leader.client.Status(ctx, leader.ClientURL())
 	if err != nil {
 		f.t.Fatal(err)
 	}
@@ -92,7 +59,7 @@ func (l *load) failOver() {
 	f.connected()
 	noticed := func() (n int) {
 		for _, b := range f.members {
-			n += strings.Count(b.Output(), "the leader has closed its connections")
+			n += strings.Count(b.Log(), "the leader has closed its connections")
 		}
 		return n
 	}
@@ -126,7 +93,7 @@ func TestLeaderLooksGoneIntegration(t *testing.T) {
 		leader, term := f.leader(), f.term()
 		for range 3 {
 			for _, other := range f.others(leader) {
-				f.network.(*links).reset(leader.index, other.index)
+				reset(leader, other)
 			}
 			f.pass(150 * time.Millisecond)
 		}
@@ -153,11 +120,9 @@ func TestLeaderLooksGoneIntegration(t *testing.T) {
 // connected waits until the proxies have the three connections from each member to each other one.
 func (f *fleet) connected() {
 	f.t.Helper()
-	l, n := f.network.(*links), len(f.live())
+	live := f.live()
 	servertest.WaitFor(f.t, "all members are connected", func() bool {
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		return len(l.conns) >= 2*3*n*(n-1) // a proxy has two sockets for each
+		return !slices.ContainsFunc(live, func(b *box) bool { return b.Relay().Connections() < 3*(len(live)-1) })
 	})
 	f.pass(100 * time.Millisecond)
 }

@@ -42,7 +42,7 @@ func (f *fleet) work(seed uint64, clients, perSecond int) *load {
 	l.group.Go(func() { l.watch(ctx, l.witness, check.Watcher{Key: "\x00", End: "\x00", Start: 1}, true) })
 	for i := range clients {
 		b := f.members[i%len(f.members)]
-		client := f.connect(b.Endpoint())
+		client := f.connect(b.ClientURL())
 		rng := rand.New(rand.NewPCG(seed, uint64(i)))
 		l.clients.Go(func() { l.client(asking, client, b, rng, time.Second/time.Duration(perSecond), i == 0) })
 	}
@@ -342,7 +342,7 @@ func (l *load) finals() {
 			r, err := b.client.Get(ctx, "\x00", clientv3.WithFromKey(), clientv3.WithSerializable())
 			cancel()
 			if err != nil {
-				f.t.Errorf("read all of member %s: %v", b.name, err)
+				f.t.Errorf("read all of member %s: %v", b.Name, err)
 				return
 			}
 			final := check.Final{Live: rows(r.Kvs)}

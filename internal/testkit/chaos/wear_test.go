@@ -2,13 +2,12 @@ package chaos
 
 import (
 	"context"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"testing"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"holdfast/internal/testkit/launch"
 )
 
 // change retries a change of the membership until it succeeds.
@@ -41,27 +40,26 @@ func TestReplaceMembersIntegration(t *testing.T) {
 		f.kill(b)
 		l.writes(f.live(), "one of three is dead")
 		b.gone.Store(true)
-		f.change("remove "+b.name, func(ctx context.Context, c *clientv3.Client) error {
+		f.change("remove "+b.Name, func(ctx context.Context, c *clientv3.Client) error {
 			_, err := c.MemberRemove(ctx, b.id)
 			return err
 		})
-		fresh := f.add("")
+		fresh := f.successor(b)
 		var id uint64
-		f.change("add "+fresh.name, func(ctx context.Context, c *clientv3.Client) error {
-			r, err := c.MemberAddAsLearner(ctx, []string{fresh.address})
+		f.change("add "+fresh.Name, func(ctx context.Context, c *clientv3.Client) error {
+			r, err := c.MemberAddAsLearner(ctx, []string{fresh.AdvertisedPeerURL()})
 			if err == nil {
 				id = r.Member.ID
 			}
 			return err
 		})
-		f.setFlags(fresh, "existing")
 		f.launch(fresh)
-		f.change("promote "+fresh.name, func(ctx context.Context, c *clientv3.Client) error {
+		f.change("promote "+fresh.Name, func(ctx context.Context, c *clientv3.Client) error {
 			_, err := c.MemberPromote(ctx, id)
 			return err
 		})
 		f.ready(fresh)
-		l.writes([]*box{fresh}, fresh.name+" has taken the place of "+b.name)
+		l.writes([]*box{fresh}, fresh.Name+" has taken the place of "+b.Name)
 	}
 	l.finish()
 }
@@ -70,49 +68,24 @@ func TestReplaceMembersIntegration(t *testing.T) {
 // that this member recovers by itself when there is space again, and that nothing is lost. The disk is a
 // small file system of the test.
 func TestFullDiskIntegration(t *testing.T) {
-	dir := t.TempDir()
-	if out, err := exec.Command("mount", "-t", "tmpfs", "-o", "size=600m", "tmpfs", dir).CombinedOutput(); err != nil {
-		t.Skipf("a small file system cannot be mounted here (root can): %v: %s", err, out)
-	}
-	// The cleanup of the fleet is registered later, so it runs first.
-	t.Cleanup(func() {
-		if out, err := exec.Command("umount", "-l", dir).CombinedOutput(); err != nil {
-			t.Errorf("the small file system stays mounted: %v: %s", err, out)
-		}
-	})
-	f := emptyFleet(t, 500*time.Millisecond)
-	f.add(filepath.Join(dir, "data"))
-	f.add("")
-	f.add("")
-	f.start()
-	small := f.members[0]
+	faults := faultsNamed(t, "no-space")
+	f := fleetOf(t, launch.Config{Size: 3, Faults: faults}, 500*time.Millisecond)
+	small := f.members[faults[0].Hits] // the members are not reordered, so it may lead
 	l := f.work(seedOf(t), 6, 15)
 	l.writes(f.live(), "nothing is wrong")
 
-	ballast := filepath.Join(dir, "ballast")
-	file, err := os.Create(ballast)
-	if err != nil {
-		t.Fatal(err)
-	}
-	chunk := make([]byte, 1<<20)
-	for err == nil {
-		_, err = file.Write(chunk)
-	}
-	file.Close()
-	t.Logf("the disk of %s is full: %v", small.name, err)
+	outage, err := faults[0].Begin(t.Context(), f.cluster)
+	f.must(err)
 	f.pass(6 * f.election)
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
-	if _, err := f.members[1].client.Get(ctx, "a"); err != nil {
+	if _, err := f.others(small)[0].client.Get(ctx, "a"); err != nil {
 		t.Errorf("a read while the disk of one member is full: %v", err)
 	}
-	l.writes(f.members[1:], "the disk of one member is full")
-	if err := os.Remove(ballast); err != nil {
-		t.Fatal(err)
-	}
-	if !small.Alive() {
-		t.Logf("%s had stopped, and is started again", small.name)
-		_ = small.Wait(time.Second) // its exit code does not matter here
+	l.writes(f.others(small), "the disk of one member is full")
+	f.must(outage.Heal())
+	if !small.Running() {
+		t.Logf("%s had stopped, and is started again", small.Name)
 		f.restart(small)
 	}
 	l.writes(f.live(), "there is room on the disk again")
