@@ -22,31 +22,30 @@ import (
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
 	"holdfast/internal/storage/wal"
+	"holdfast/internal/testkit/launch"
 )
 
 // stopAndReadLog kills the members, and returns the committed entries of their logs. A member that
 // got a snapshot lacks the first entries. The logs must agree, and together have every entry.
 func (c *cluster) stopAndReadLog() (entries []*raftpb.Entry) {
-	applied := make([]uint64, len(c.members))
-	for i, m := range c.members {
-		c.await("the status of "+m.dir, func(ctx context.Context) error {
-			status, err := m.api.Status(ctx, m.client)
+	applied := make([]uint64, len(c.Members))
+	for i, m := range c.Members {
+		c.await("the status of "+m.Dir, func(ctx context.Context) error {
+			status, err := m.Status(ctx)
 			if err == nil {
 				applied[i] = status.RaftAppliedIndex
 			}
 			return err
 		})
 	}
-	for _, m := range c.members {
-		m.end(syscall.SIGKILL)
-	}
+	c.end(syscall.SIGKILL, c.Members...)
 	byIndex := map[uint64]*raftpb.Entry{}
 	var first, last uint64 = math.MaxUint64, 0
-	for i, m := range c.members {
-		for _, e := range m.readLog(ident.Index(applied[i])) {
+	for i, m := range c.Members {
+		for _, e := range readLog(c.t, m, ident.Index(applied[i])) {
 			index := e.GetIndex()
 			if other := byIndex[index]; other != nil && (other.GetTerm() != e.GetTerm() || !bytes.Equal(other.Data, e.Data)) {
-				c.t.Fatalf("%s has applied another entry %d than the members before it", m.dir, index)
+				c.t.Fatalf("%s has applied another entry %d than the members before it", m.Dir, index)
 			}
 			byIndex[index], first, last = e, min(first, index), max(last, index)
 		}
@@ -61,16 +60,16 @@ func (c *cluster) stopAndReadLog() (entries []*raftpb.Entry) {
 }
 
 // readLog returns the entries in the log of a stopped member, up to an index.
-func (m *member) readLog(through ident.Index) []*raftpb.Entry {
-	dir := filepath.Join(m.dir, "log")
+func readLog(t *testing.T, m *launch.Member, through ident.Index) []*raftpb.Entry {
+	dir := filepath.Join(m.Dir, "log")
 	found, err := wal.Inspect(vfs.Default, dir, nil)
-	check(m.t, err)
+	check(t, err)
 	log, err := wal.Open(vfs.Default, dir, found.Identity, wal.Witness{Applied: found.Start}, wal.Options{})
-	check(m.t, err)
+	check(t, err)
 	defer log.Close()
-	m.t.Logf("%s has the entries %d to %d, the last of term %d", filepath.Base(m.dir), log.FirstIndex(), log.LastIndex(), log.Last().Term)
+	t.Logf("%s has the entries %d to %d, the last of term %d", m, log.FirstIndex(), log.LastIndex(), log.Last().Term)
 	entries, err := log.Entries(log.FirstIndex(), min(through, log.LastIndex())+1, math.MaxUint64)
-	check(m.t, err)
+	check(t, err)
 	return entries
 }
 

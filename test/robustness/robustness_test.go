@@ -5,9 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -25,6 +23,8 @@ import (
 	"go.etcd.io/etcd/tests/v3/robustness/validate"
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest"
+
+	"holdfast/internal/testkit/launch"
 )
 
 // A load is a kind of traffic at some rate.
@@ -45,20 +45,6 @@ var loads = []load{
 // writesAround is the least number of revisions before a fault, and after it. It replaces the
 // checker's least rate of requests, which a busy machine does not reach.
 const writesAround = 100
-
-func TestMain(m *testing.M) {
-	// The tests change the firewall. In a new network namespace, the only interface is down.
-	interfaces, err := net.Interfaces()
-	if err != nil || slices.ContainsFunc(interfaces, func(i net.Interface) bool { return i.Flags&net.FlagUp != 0 }) {
-		fmt.Println(`These tests need a new network namespace. Run "make etcd-robustness".`)
-		os.Exit(1)
-	}
-	if output, err := exec.Command("ip", "link", "set", "lo", "up").CombinedOutput(); err != nil {
-		fmt.Printf("ip: %v\n%s", err, output)
-		os.Exit(1)
-	}
-	m.Run()
-}
 
 // TestScenarios runs ROBUSTNESS_SCENARIOS clusters, each with one load and one fault. The checker
 // must accept what the clients have seen. The scenarios go through all pairs of load and fault.
@@ -119,13 +105,14 @@ type history struct {
 
 // record runs a load on a new cluster, with a fault in the middle.
 func record(t *testing.T, l load, f fault) *history {
-	c := startCluster(t)
+	causes, err := launch.FaultsNamed(f.cause)
+	check(t, err)
+	c := startCluster(t, causes[0])
 	h := &history{config: validate.Config{ExpectRevisionUnique: l.traffic.ExpectUniqueRevision()}}
 	h.clients = c.runTraffic(l, func() {
-		c.awaitWrites(writesAround, c.members...)
-		leader, follower, third := c.roles()
-		f.run(c, leader, follower, third)
-		c.awaitWrites(writesAround, c.members...)
+		c.awaitWrites(writesAround, c.Members...)
+		c.suffer(causes[0], f.meanwhile)
+		c.awaitWrites(writesAround, c.Members...)
 	})
 	t.Cleanup(func() {
 		if t.Failed() {
@@ -135,8 +122,8 @@ func record(t *testing.T, l load, f fault) *history {
 			check(t, saved.SaveEtcdData())
 		}
 	})
-	c.awaitWrites(0, c.members...)
-	check(t, client.CheckEndOfTestHashKV(t.Context(), c.asEtcd()))
+	c.awaitWrites(0, c.Members...)
+	check(t, client.CheckEndOfTestHashKV(t.Context(), c.forChecker))
 	h.log = persistedRequests(t, filepath.Join(c.dir, "as-etcd"), c.stopAndReadLog())
 	return h
 }
@@ -160,11 +147,13 @@ func (c *cluster) runTraffic(l load, during func()) []report.ClientReport {
 		defer close(lastRevision)
 		l.rate.MinimalQPS = 0
 		profile := traffic.Profile{KeyValue: &l.rate, Watch: &traffic.WatchDefault, Compaction: &traffic.CompactionDefault}
-		lastRevision <- report.OperationsMaxRevision(traffic.SimulateTraffic(ctx, t, zap.NewNop(), c.asEtcd(), profile, l.traffic, over, users))
+		reports := traffic.SimulateTraffic(ctx, t, zap.NewNop(), c.forChecker, profile, l.traffic, over, users)
+		lastRevision <- report.OperationsMaxRevision(reports)
 	})
 	running.Go(func() {
 		err := client.CollectClusterWatchEvents(ctx, client.CollectClusterWatchEventsParam{
-			Lg: zap.NewNop(), Endpoints: c.asEtcd().EndpointsGRPC(), MaxRevisionChan: lastRevision, ClientSet: watchers,
+			Lg: zap.NewNop(), Endpoints: c.forChecker.EndpointsGRPC(),
+			MaxRevisionChan: lastRevision, ClientSet: watchers,
 		})
 		if err != nil {
 			t.Error(err)
