@@ -3,7 +3,6 @@ package kube
 import (
 	"context"
 	"fmt"
-	"os"
 	"os/exec"
 	"regexp"
 	"slices"
@@ -42,14 +41,14 @@ var (
 // endAndDescribe ends the server after a failure, and says what state it was in. The first line has the likely
 // cause, because the summary of a run shows no more.
 func (s *server) endAndDescribe() string {
-	ran := s.process.Running()
-	log := string(must(os.ReadFile(s.log)))
-	ended := s.process.End(syscall.SIGQUIT) // which adds the stacks to the log
+	ran := s.member.Running()
+	log := s.member.Log()
+	ended := s.member.End(syscall.SIGQUIT) // which adds the stacks to the log
 	state := fmt.Sprintf("had ended (%v) %s", ended, crashLine.FindString(log))
 	if ran {
 		var places []string
-		for _, waiter := range lockWaiter.FindAllSubmatch(must(os.ReadFile(s.log)), -1) {
-			places = append(places, string(waiter[1]))
+		for _, waiter := range lockWaiter.FindAllStringSubmatch(s.member.Log(), -1) {
+			places = append(places, waiter[1])
 		}
 		slices.Sort(places)
 		state = fmt.Sprintf("still ran; waits for locks: %v", slices.Compact(places))
@@ -64,7 +63,7 @@ func (s *server) endAndDescribe() string {
 	if crash := crashLine.FindStringIndex(log); crash != nil {
 		excerpt = log[crash[0]:min(len(log), crash[0]+4096)]
 	}
-	return fmt.Sprintf("%q %s; last warning: %s\nfrom its log:\n%s", s.command[1], state, warning, excerpt)
+	return fmt.Sprintf("%s %s; last warning: %s\nfrom its log:\n%s", s.member, state, warning, excerpt)
 }
 
 // The last reads end, and the report names the cause, if the server has crashed.
@@ -72,7 +71,7 @@ func TestCrashIsReported(t *testing.T) {
 	s := startServer(t)
 	a := must(NewApiserver("1.37", Release137, s.endpoint, resources, &Ledger{}))
 	defer a.Close()
-	_ = s.process.End(syscall.SIGABRT) // its exit status is in the report
+	_ = s.member.End(syscall.SIGABRT) // its exit status is in the report
 	if err := lastReads(t.Context(), a.served["pods"].cache, 100*time.Millisecond); err == nil {
 		t.Error("the last reads have succeeded without a server")
 	}

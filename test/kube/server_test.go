@@ -2,17 +2,16 @@ package kube
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/url"
 	"os"
-	"os/exec"
 	"os/signal"
 	"path/filepath"
 	"syscall"
 	"testing"
 	"time"
 
-	"go.etcd.io/etcd/client/v3/kubernetes"
 	"go.etcd.io/etcd/server/v3/embed"
 
 	"holdfast/internal/testkit/launch"
@@ -56,11 +55,9 @@ func serveEtcd(dir, client, peer string) int {
 
 // A server is the process under test.
 type server struct {
+	member   *launch.Member
 	t        *testing.T
-	command  []string
 	endpoint string
-	log      string
-	process  *launch.Process
 }
 
 // startServer starts Holdfast, or etcd if KUBE_PEER=etcd.
@@ -79,32 +76,28 @@ func startEtcd(t *testing.T) *server {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return startCommand(t, func(data, client, peer string) []string { return []string{self, etcdCommand, data, client, peer} })
+	return startMember(t, launch.Server{Name: "etcd", Command: func(m *launch.Member) []string {
+		return []string{self, etcdCommand, m.Dir, m.ClientURL(), m.PeerURL()}
+	}})
 }
 
 // startHoldfast starts a binary of Holdfast with additional flags.
 func startHoldfast(t *testing.T, binary string, flags ...string) *server {
 	t.Helper()
-	return startCommand(t, func(data, client, peer string) []string {
-		return append([]string{binary, "serve", "--data-dir", data, "--log-format", "json",
-			"--listen-client-urls", client, "--advertise-client-urls", client,
-			"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer, "--initial-cluster", "default=" + peer}, flags...)
-	})
+	return startMember(t, launch.Holdfast(binary, flags...))
 }
 
-// startCommand starts a server with the command for a data directory, a client URL and a peer URL.
-func startCommand(t *testing.T, command func(data, client, peer string) []string) *server {
+// startMember starts a cluster of one.
+func startMember(t *testing.T, program launch.Server) *server {
 	t.Helper()
-	dir := t.TempDir()
-	client, peer := "http://"+must(launch.FreeAddress()), "http://"+must(launch.FreeAddress())
-	s := &server{t: t, endpoint: client, log: filepath.Join(dir, "log")}
-	s.command = command(filepath.Join(dir, "data"), client, peer)
+	m := must(launch.NewMember(program, filepath.Join(t.TempDir(), "data")))
+	t.Cleanup(m.Close)
+	s := &server{member: m, t: t, endpoint: m.ClientURL()}
 	s.start()
 	t.Cleanup(func() {
 		if t.Failed() {
 			t.Log(s.endAndDescribe())
 		}
-		s.process.Close()
 	})
 	return s
 }
@@ -122,35 +115,16 @@ func holdfast(t *testing.T) string {
 // start starts the process and waits until it answers.
 func (s *server) start() {
 	s.t.Helper()
-	var err error
-	if s.process, err = launch.StartLogged(exec.Command(s.command[0], s.command[1:]...), s.log); err != nil {
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	defer cancel()
+	if err := errors.Join(s.member.Start(), s.member.Ready(ctx)); err != nil {
 		s.t.Fatal(err)
-	}
-	client, err := dial(s.endpoint)
-	if err != nil {
-		s.t.Fatal(err)
-	}
-	defer client.Close()
-	for deadline := time.Now().Add(time.Minute); ; {
-		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
-		_, err := client.Kubernetes.Get(ctx, "/registry/health", kubernetes.GetOptions{})
-		cancel()
-		if err == nil {
-			return
-		}
-		if !s.process.Running() {
-			s.t.Fatalf("the server ended while starting: %v", err)
-		}
-		time.Sleep(20 * time.Millisecond)
-		if time.Now().After(deadline) {
-			s.t.Fatalf("the server does not answer: %v", err)
-		}
 	}
 }
 
 // kill kills the server and starts it again.
 func (s *server) kill() {
 	s.t.Helper()
-	s.process.Kill()
+	s.member.Kill()
 	s.start()
 }

@@ -37,7 +37,7 @@ func TestEtcds(t *testing.T) {
 		t.Run(version, func(t *testing.T) {
 			p := programsOf(t, version)
 			e := restoreIn(t, p, binary, h)
-			verified(t, binary, h.client, e.client, true)
+			verified(t, binary, h.Client, e.Client, true)
 			compareAll(t, h.Conn(), e.conn)
 			// After its start, a server converts the file to its own version. It must be able to
 			// read that too.
@@ -58,7 +58,7 @@ func TestEtcds(t *testing.T) {
 func restoreIn(t *testing.T, p programs, binary string, h *Holdfast) *process {
 	t.Helper()
 	file, dir := filepath.Join(t.TempDir(), "snapshot.db"), filepath.Join(t.TempDir(), "etcd")
-	p.run(t, p.etcdctl, "--endpoints", h.client, "snapshot", "save", file)
+	p.run(t, p.etcdctl, "--endpoints", h.Client, "snapshot", "save", file)
 	ours, err := exec.Command(binary, "snapshot", "status", file).Output()
 	if err != nil {
 		t.Fatal(err)
@@ -83,19 +83,20 @@ func importKilled(t *testing.T, binary string, e *process) {
 		t.Fatal(err)
 	}
 	dir := filepath.Join(t.TempDir(), "imported")
-	if said := importInto(t, binary, e.dir, dir, peer); !strings.Contains(said, " came from etcd's log") || strings.Contains(said, "left out") {
+	said := importInto(t, binary, e.Dir, dir, peer)
+	if !strings.Contains(said, " came from etcd's log") || strings.Contains(said, "left out") {
 		t.Errorf("it said:\n%s", said)
 	}
 	h := startImported(t, binary, dir, peer)
 	e.begin(t)
-	verified(t, binary, h.client, e.client, true)
+	verified(t, binary, h.Client, e.Client, true)
 	compareAll(t, e.conn, h.Conn())
 	for i, conn := range []*grpc.ClientConn{e.conn, h.Conn()} {
 		if _, err := pb.NewKVClient(conn).Put(t.Context(), &pb.PutRequest{Key: []byte("last"), Value: []byte{'0' + byte(i)}}); err != nil {
 			t.Fatal(err)
 		}
 	}
-	verified(t, binary, h.client, e.client, false)
+	verified(t, binary, h.Client, e.Client, false)
 	for _, conn := range []*grpc.ClientConn{e.conn, h.Conn()} {
 		logIn(t, conn, map[string]string{"ann": "other", "bob": "bob"})
 	}

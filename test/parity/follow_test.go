@@ -26,15 +26,10 @@ func TestEtcdsFollowIntegration(t *testing.T) {
 	}
 	for _, version := range strings.Fields(cmp.Or(os.Getenv("ETCDS"), debianVersion)) {
 		t.Run(version, func(t *testing.T) {
-			var addresses [3]string
-			for i := range addresses {
-				if addresses[i], err = launch.FreeAddress(); err != nil {
-					t.Fatal(err)
-				}
-			}
-			e := programsOf(t, version).start(t, filepath.Join(t.TempDir(), "etcd"), addresses[0])
-			h := &Holdfast{binary: binary, dir: filepath.Join(t.TempDir(), "holdfast"), settings: DefaultSettings, client: addresses[1], peer: addresses[2],
-				flags: []string{"--follow", "http://" + e.client}}
+			e := programsOf(t, version).start(t, filepath.Join(t.TempDir(), "etcd"), orPanic(launch.FreeAddress()))
+			dir := filepath.Join(t.TempDir(), "holdfast")
+			h := &Holdfast{Member: orPanic(launch.NewMember(holdfastServer(binary, DefaultSettings), dir))}
+			h.Flags = []string{"--follow", e.ClientURL()}
 			if err := h.start(); err != nil {
 				t.Fatal(err)
 			}
@@ -42,10 +37,11 @@ func TestEtcdsFollowIntegration(t *testing.T) {
 			makeHistory(t, e.conn, 11)
 			makeMore(t, e.conn)
 			catchUp(t, e.conn, h.conn)
-			verified(t, binary, h.client, e.client, true)
+			verified(t, binary, h.Client, e.Client, true)
 			run := func(well bool, args ...string) {
 				t.Helper()
-				if out, err := exec.Command(binary, append(args, "--endpoints", h.client)...).CombinedOutput(); (err == nil) != well {
+				out, err := exec.Command(binary, append(args, "--endpoints", h.Client)...).CombinedOutput()
+				if (err == nil) != well {
 					t.Fatalf("%q: %v\n%s", args, err, out)
 				}
 			}

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"hash/crc32"
 	"os"
-	"os/exec"
 	"strconv"
 	"syscall"
 	"time"
@@ -18,24 +17,26 @@ import (
 
 // Holdfast is a Holdfast server in a process of its own.
 type Holdfast struct {
-	binary, dir  string
-	settings     Settings
-	flags        []string // more than all have
-	client, peer string
-	conn         *grpc.ClientConn
-	process      *launch.Process
+	*launch.Member
+	conn *grpc.ClientConn
+}
+
+// holdfastServer returns the binary with the settings of all runs.
+func holdfastServer(binary string, settings Settings) launch.Server {
+	return launch.Holdfast(binary,
+		"--heartbeat-interval", strconv.Itoa(tickMilliseconds),
+		"--election-timeout", strconv.Itoa(electionMilliseconds),
+		"--bcrypt-cost", strconv.Itoa(bcryptCost), "--auth-token-ttl", strconv.Itoa(tokenSeconds),
+		"--quota-backend-bytes", strconv.FormatInt(settings.QuotaBytes, 10))
 }
 
 // StartHoldfast starts the binary on dir.
 func StartHoldfast(binary, dir string, settings Settings) (*Holdfast, error) {
-	h := &Holdfast{binary: binary, dir: dir, settings: settings}
-	var err error
-	if h.client, err = launch.FreeAddress(); err != nil {
+	m, err := launch.NewMember(holdfastServer(binary, settings), dir)
+	if err != nil {
 		return nil, err
 	}
-	if h.peer, err = launch.FreeAddress(); err != nil {
-		return nil, err
-	}
+	h := &Holdfast{Member: m}
 	if err := h.start(); err != nil {
 		return h, err
 	}
@@ -63,27 +64,15 @@ func (h *Holdfast) waitForHashes() error {
 	}
 }
 
-func (h *Holdfast) logPath() string { return h.dir + ".log" }
-
 func (h *Holdfast) start() error {
-	client, peer := "http://"+h.client, "http://"+h.peer
-	cmd := exec.Command(h.binary, append([]string{"serve",
-		"--data-dir", h.dir,
-		"--listen-client-urls", client, "--advertise-client-urls", client,
-		"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer,
-		"--initial-cluster", "default=" + peer,
-		"--heartbeat-interval", strconv.Itoa(tickMilliseconds), "--election-timeout", strconv.Itoa(electionMilliseconds),
-		"--bcrypt-cost", strconv.Itoa(bcryptCost), "--auth-token-ttl", strconv.Itoa(tokenSeconds),
-		"--quota-backend-bytes", strconv.FormatInt(h.settings.QuotaBytes, 10),
-		"--log-format", "json"}, h.flags...)...)
-	var err error
-	if h.process, err = launch.StartLogged(cmd, h.logPath()); err != nil {
-		return fmt.Errorf("start holdfast: %w", err)
-	}
-	if h.conn, err = dial(h.client); err != nil {
+	err := h.Start()
+	if err != nil {
 		return err
 	}
-	if err := waitServing(h.conn, time.Minute, h.process.Done()); err != nil {
+	if h.conn, err = dial(h.Client); err != nil {
+		return err
+	}
+	if err := waitServing(h.conn, time.Minute, h.Done()); err != nil {
 		h.stop(syscall.SIGKILL)
 		return fmt.Errorf("start holdfast: %w\n%s", err, h.Diagnosis())
 	}
@@ -93,7 +82,7 @@ func (h *Holdfast) start() error {
 // stop sends the signal and waits for the end of the process.
 func (h *Holdfast) stop(signal syscall.Signal) error {
 	h.conn.Close()
-	if err := h.process.End(signal); err != nil {
+	if err := h.End(signal); err != nil {
 		return fmt.Errorf("holdfast ended badly after %v: %w\n%s", signal, err, h.Diagnosis())
 	}
 	return nil
@@ -121,7 +110,7 @@ func (h *Holdfast) Restart(how Restart) error {
 func (h *Holdfast) Close() error { return h.stop(syscall.SIGTERM) }
 
 // Diagnosis implements System.
-func (h *Holdfast) Diagnosis() string { return tail(h.logPath()) }
+func (h *Holdfast) Diagnosis() string { return h.LogTail() }
 
 // tail returns the last 4 KiB of a file, or says why it cannot.
 func tail(path string) string {

@@ -74,7 +74,7 @@ func (j *journey) loseHoldfast() {
 	j.holdfast.kill()
 	clear(j.holdfast.tokens)
 	for _, m := range j.holdfast.members {
-		j.check(os.RemoveAll(m.dir))
+		j.check(os.RemoveAll(m.Dir))
 	}
 	j.during("follow anew", j.etcd, j.follow)
 }
@@ -85,7 +85,8 @@ func (j *journey) exportHasAll(w *writers) {
 	var latest int64
 	file := filepath.Join(j.dir, "export.db")
 	for _, m := range j.holdfast.members {
-		latest = max(latest, revisionIn(j.wait(spawn(j.t, m.dir+".export.log", j.binary, "snapshot", "export", m.dir, file))))
+		export := spawn(j.t, m.Dir+".export.log", j.binary, "snapshot", "export", m.Dir, file)
+		latest = max(latest, revisionIn(j.wait(export)))
 	}
 	for revision := range w.revisions {
 		if revision > latest {

@@ -11,6 +11,7 @@ import (
 	"encoding/json"
 	"encoding/pem"
 	"fmt"
+	"maps"
 	"math/big"
 	"net"
 	"os"
@@ -64,9 +65,7 @@ type child struct {
 
 func spawn(t *testing.T, log string, line ...string) *child {
 	t.Helper()
-	cmd := exec.Command(line[0], line[1:]...)
-	cmd.Env = append(launch.Environment(), asEtcd+"=1")
-	p, err := launch.StartLogged(cmd, log)
+	p, err := launch.StartLogged(exec.Command(line[0], line[1:]...), log)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -82,18 +81,11 @@ func (c *child) said() string {
 // ending returns the end of what a process has said.
 func ending(said string) string { return said[max(0, len(said)-600):] }
 
-// A member is a server of either side.
-type member struct {
-	*child
-	line              []string
-	dir, client, peer string
-}
-
 // A side is the etcd or the Holdfast cluster of a journey.
 type side struct {
 	*journey
 	name    string
-	members []*member
+	members []*launch.Member
 	turn    atomic.Int64 // chooses the member for a request
 
 	mu     sync.Mutex
@@ -101,59 +93,50 @@ type side struct {
 	tokens map[string]string           // by user
 }
 
-func (j *journey) newSide(name string) *side {
-	s := &side{journey: j, name: name, conns: map[string]*grpc.ClientConn{}, tokens: map[string]string{}}
-	for i := range j.size {
-		m := &member{dir: filepath.Join(j.dir, fmt.Sprint(name, i))}
-		for _, address := range []*string{&m.client, &m.peer} {
-			var err error
-			*address, err = launch.FreeAddress()
-			j.check(err)
-		}
-		s.members = append(s.members, m)
+func (j *journey) newSide(server launch.Server) *side {
+	s := &side{journey: j, name: server.Name, conns: map[string]*grpc.ClientConn{}, tokens: map[string]string{}}
+	config := launch.Config{Server: server, Size: j.size, Dir: j.dir}
+	if j.setup == certificates {
+		config.TLS = &launch.TLS{} // each user has a certificate
 	}
+	c, err := launch.NewCluster(config)
+	j.check(err)
+	s.members = c.Members
 	j.t.Cleanup(func() {
 		for _, conn := range s.conns {
 			conn.Close()
 		}
+		j.check(c.Close())
 	})
 	return s
-}
-
-func (s *side) url(m *member) string {
-	if s.setup == certificates {
-		return "https://" + m.client
-	}
-	return "http://" + m.client
 }
 
 func (s *side) urls() string {
 	var all []string
 	for _, m := range s.members {
-		all = append(all, s.url(m))
+		all = append(all, m.ClientURL())
 	}
 	return strings.Join(all, ",")
 }
 
 // settings returns those that both sides have.
-func (s *side) settings(m *member) map[string]any {
-	var cluster []string
-	for _, other := range s.members {
-		cluster = append(cluster, filepath.Base(other.dir)+"=http://"+other.peer)
-	}
+func (j *journey) settings() map[string]any {
 	tick := 20
-	if s.size > 1 {
+	if j.size > 1 {
 		tick = 100
 	}
-	return map[string]any{"name": filepath.Base(m.dir), "data-dir": m.dir, "initial-cluster": strings.Join(cluster, ","),
-		"listen-client-urls": s.url(m), "advertise-client-urls": s.url(m), "listen-peer-urls": "http://" + m.peer, "initial-advertise-peer-urls": "http://" + m.peer,
-		"heartbeat-interval": tick, "election-timeout": 10 * tick, "bcrypt-cost": bcryptCost}
+	return map[string]any{"heartbeat-interval": tick, "election-timeout": 10 * tick, "bcrypt-cost": bcryptCost}
 }
 
 func (j *journey) newEtcd() *side {
-	s := j.newSide("etcd")
+	s := j.newSide(launch.Server{Name: "etcd", Command: func(m *launch.Member) []string {
+		return []string{"env", asEtcd + "=1", j.server, "--config-file", m.Dir + ".yaml"}
+	}})
 	for _, m := range s.members {
-		settings := s.settings(m)
+		settings := map[string]any{"name": m.Name, "data-dir": m.Dir, "initial-cluster": m.InitialCluster,
+			"listen-client-urls": m.ClientURL(), "advertise-client-urls": m.ClientURL(),
+			"listen-peer-urls": m.PeerURL(), "initial-advertise-peer-urls": m.PeerURL()}
+		maps.Copy(settings, j.settings())
 		if j.setup == certificates {
 			cert, key := j.authority.files("server")
 			settings["client-transport-security"] = map[string]any{"cert-file": cert, "key-file": key, "trusted-ca-file": j.authority.file, "client-cert-auth": true}
@@ -161,37 +144,34 @@ func (j *journey) newEtcd() *side {
 		}
 		text, err := json.Marshal(settings) // which is YAML
 		j.check(err)
-		j.check(os.WriteFile(m.dir+".yaml", text, 0o600))
-		m.line = []string{j.server, "--config-file", m.dir + ".yaml"}
+		j.check(os.WriteFile(m.Dir+".yaml", text, 0o600))
 	}
 	return s
 }
 
 func (j *journey) newHoldfast() *side {
-	s := j.newSide("holdfast")
-	for _, m := range s.members {
-		m.line = []string{j.binary, "serve", "--follow=" + j.etcd.urls()}
-		for name, value := range s.settings(m) {
-			m.line = append(m.line, fmt.Sprintf("--%s=%v", name, value))
-		}
-		if j.setup == certificates {
-			cert, key := j.authority.files("server")
-			m.line = append(m.line, "--cert-file="+cert, "--key-file="+key, "--trusted-ca-file="+j.authority.file, "--client-cert-auth")
-		}
-		if j.setup.hasPasswords() {
-			m.line = append(m.line, "--follow-user=root", "--follow-password-file="+j.passwordFile())
-		} else {
-			m.line = append(m.line, j.login("follow-", "")...)
-		}
+	flags := []string{"--follow=" + j.etcd.urls()}
+	for name, value := range j.settings() {
+		flags = append(flags, fmt.Sprintf("--%s=%v", name, value))
 	}
-	return s
+	if j.setup == certificates {
+		cert, key := j.authority.files("server")
+		flags = append(flags, "--cert-file="+cert, "--key-file="+key,
+			"--trusted-ca-file="+j.authority.file, "--client-cert-auth")
+	}
+	if j.setup.hasPasswords() {
+		flags = append(flags, "--follow-user=root", "--follow-password-file="+j.passwordFile())
+	} else {
+		flags = append(flags, j.login("follow-", "")...)
+	}
+	return j.newSide(launch.Holdfast(j.binary, flags...))
 }
 
 // start starts the members that do not run.
 func (s *side) start() {
 	for _, m := range s.members {
-		if m.child == nil || !m.Running() {
-			m.child = spawn(s.t, m.dir+".log", m.line...)
+		if !m.Running() {
+			s.check(m.Start())
 		}
 	}
 }
@@ -203,13 +183,13 @@ func (s *side) kill() {
 }
 
 // await waits until every member knows a leader, and returns that.
-func (s *side) await() (leader *member) {
+func (s *side) await() (leader *launch.Member) {
 	s.t.Helper()
 	s.eventually("the members of "+s.name+" have a leader", func() (problem string) {
 		leader = nil
 		for _, m := range s.members {
 			if !m.Running() {
-				s.t.Fatalf("%s has ended: %v\n%s", filepath.Base(m.dir), m.Wait(), ending(m.said()))
+				s.t.Fatalf("%s has ended: %v\n%s", m, m.Wait(), ending(m.Log()))
 			}
 			a := s.callAt(m, "root", Operation{Method: "etcdserverpb.Maintenance.Status", Request: &pb.StatusRequest{}})
 			if len(a.Messages) == 0 {
@@ -229,26 +209,26 @@ func (s *side) await() (leader *member) {
 	return leader
 }
 
-func (s *side) conn(m *member, user string) *grpc.ClientConn {
+func (s *side) conn(m *launch.Member, user string) *grpc.ClientConn {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.setup != certificates {
 		user = ""
 	}
-	if s.conns[m.client+user] == nil {
+	if s.conns[m.Client+user] == nil {
 		options := []grpc.DialOption{grpc.WithConnectParams(grpc.ConnectParams{MinConnectTimeout: 10 * time.Second,
 			Backoff: backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1.2, MaxDelay: 200 * time.Millisecond}})}
 		if user != "" {
 			config := &tls.Config{RootCAs: s.authority.pool, Certificates: []tls.Certificate{s.authority.issue(user)}}
 			options = append(options, grpc.WithTransportCredentials(credentials.NewTLS(config)))
 		}
-		conn, err := dial(m.client, options...)
+		conn, err := dial(m.Client, options...)
 		if err != nil {
 			panic(err) // the options are wrong
 		}
-		s.conns[m.client+user] = conn
+		s.conns[m.Client+user] = conn
 	}
-	return s.conns[m.client+user]
+	return s.conns[m.Client+user]
 }
 
 // call sends an operation as a user, to the next member. Any goroutine may call it.
@@ -257,7 +237,7 @@ func (s *side) call(user string, o Operation) Answer {
 }
 
 // callAt logs in if the member refuses the token, which it does before it acts.
-func (s *side) callAt(m *member, user string, o Operation) (a Answer) {
+func (s *side) callAt(m *launch.Member, user string, o Operation) (a Answer) {
 	conn := s.conn(m, user)
 	for range 3 {
 		s.mu.Lock()

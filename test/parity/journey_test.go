@@ -286,16 +286,16 @@ func (j *journey) interrupt(start func() *child, marks ...string) {
 		return
 	}
 	s := map[string]*side{"etcd": j.etcd, "holdfast": j.holdfast}[j.victim]
-	var victims []*member
+	var victims []*launch.Member
 	if s != nil {
-		if victims = []*member{s.await()}; chance(j.random, 3) {
+		if victims = []*launch.Member{s.await()}; chance(j.random, 3) {
 			victims = s.members
 		}
 	}
 	mark, delay := pick(j.random, marks...), time.Duration(j.random.Int64N(int64(pick(j.random, 3, 10, 40)*int(time.Millisecond))))
 	count := func() (n int) {
 		for _, m := range j.holdfast.members {
-			n += strings.Count(m.said(), mark)
+			n += strings.Count(m.Log(), mark)
 		}
 		return n
 	}
@@ -324,7 +324,9 @@ func (j *journey) follow() {
 	j.t.Helper()
 	j.holdfast.start()
 	if s := map[string]*side{"etcd": j.etcd, "holdfast": j.holdfast, "command": j.holdfast}[j.victim]; s != nil {
-		copying := func(m *member) bool { return strings.Contains(m.said(), "copying the source") || !m.Running() }
+		copying := func(m *launch.Member) bool {
+			return strings.Contains(m.Log(), "copying the source") || !m.Running()
+		}
 		for deadline := time.Now().Add(waitTimeout); !slices.ContainsFunc(j.holdfast.members, copying) && time.Now().Before(deadline); {
 			time.Sleep(2 * time.Millisecond)
 		}
@@ -338,7 +340,7 @@ func (j *journey) follow() {
 		j.holdfast.start()
 		for _, m := range j.holdfast.members {
 			if a := j.holdfast.callAt(m, "root", revisionRead()); len(a.Messages) == 0 {
-				return a.Outcome() + "\n" + j.wait(j.command("follow", "status")) + ending(m.said())
+				return a.Outcome() + "\n" + j.wait(j.command("follow", "status")) + ending(m.Log())
 			}
 		}
 		return ""
@@ -467,7 +469,7 @@ func (j *journey) restoreEtcd() {
 	}
 	j.etcd.kill()
 	for _, m := range j.etcd.members {
-		j.check(os.CopyFS(m.dir+".backup", os.DirFS(m.dir)))
+		j.check(os.CopyFS(m.Dir+".backup", os.DirFS(m.Dir)))
 	}
 	write(5, "old")
 	j.repeats(nil, "follow", "verify")
@@ -476,8 +478,8 @@ func (j *journey) restoreEtcd() {
 	j.holdfast.kill()
 	j.etcd.kill()
 	for _, m := range j.etcd.members {
-		j.check(os.RemoveAll(m.dir))
-		j.check(os.Rename(m.dir+".backup", m.dir))
+		j.check(os.RemoveAll(m.Dir))
+		j.check(os.Rename(m.Dir+".backup", m.Dir))
 	}
 	clear(j.etcd.tokens) // an etcd waits until its log has reached the index in a token
 	write(30, "new")

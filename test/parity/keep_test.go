@@ -146,7 +146,8 @@ func TestEtcdsKeepIntegration(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			k := &keeping{binary: binary, file: filepath.Join(t.TempDir(), "ready.db"), cluster: h.client, metrics: metrics}
+			file := filepath.Join(t.TempDir(), "ready.db")
+			k := &keeping{binary: binary, file: file, cluster: h.Client, metrics: metrics}
 			k.start(t)
 			defer func() { k.end(t, syscall.SIGKILL) }()
 
@@ -199,7 +200,7 @@ func TestEtcdsKeepIntegration(t *testing.T) {
 			k.await(t, latest())
 			for deadline := time.Now().Add(time.Minute); ; {
 				if e := k.restored(t, p, "--skip-hash-check"); besideEqual(t, h.conn, e.conn) {
-					verified(t, binary, h.client, e.client, true)
+					verified(t, binary, h.Client, e.Client, true)
 					logIn(t, e.conn, map[string]string{"ann": "other", "bob": "bob"})
 					return
 				}

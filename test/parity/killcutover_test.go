@@ -7,7 +7,6 @@ import (
 	"math/rand/v2"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"strconv"
 	"strings"
 	"sync"
@@ -120,39 +119,35 @@ func startPair(t *testing.T, binary string, p programs) *pair {
 			t.Fatal(err)
 		}
 	}
-	address := func() string {
-		t.Helper()
-		a, err := launch.FreeAddress()
+	newCluster := func(server launch.Server, size int, flags ...string) *launch.Cluster {
+		flags = append(flags, "--heartbeat-interval", "50", "--election-timeout", "500")
+		c, err := launch.NewCluster(launch.Config{Server: server, Size: size, Dir: t.TempDir(), Flags: flags})
 		must(err)
-		return a
+		t.Cleanup(func() { must(c.Close()) })
+		return c
 	}
 	const size = 3
 	s := &pair{binary: binary}
-	var cluster, sources []string
-	for i := range size {
-		e := &process{programs: p, dir: filepath.Join(t.TempDir(), fmt.Sprint("etcd", i)), client: address(), peer: address()}
+	source := newCluster(p.etcd(), size)
+	for _, m := range source.Members {
+		e := &process{programs: p, Member: m}
 		s.etcds = append(s.etcds, e)
-		cluster, sources = append(cluster, fmt.Sprintf("e%d=http://%s", i, e.peer)), append(sources, "http://"+e.client)
-	}
-	for i, e := range s.etcds {
-		e.flags = []string{"--name", fmt.Sprint("e", i), "--initial-cluster", strings.Join(cluster, ","), "--heartbeat-interval", "50", "--election-timeout", "500"}
 		e.launch(t)
 		t.Cleanup(func() { e.end(t, syscall.SIGKILL) })
 	}
 	for _, e := range s.etcds {
 		e.ready(t)
 	}
-	var initial []string
+	ours := newCluster(holdfastServer(binary, DefaultSettings), 1,
+		"--follow", strings.Join(source.Endpoints(), ","), "--strict-reconfig-check=false")
 	for i := range size {
-		h := &Holdfast{binary: binary, dir: filepath.Join(t.TempDir(), fmt.Sprint("holdfast", i)), settings: DefaultSettings, client: address(), peer: address()}
-		initial = append(initial, fmt.Sprintf("h%d=http://%s", i, h.peer))
-		h.flags = []string{"--name", fmt.Sprint("h", i), "--initial-cluster", strings.Join(initial, ","), "--follow", strings.Join(sources, ","), "--strict-reconfig-check=false",
-			"--heartbeat-interval", "50", "--election-timeout", "500"}
+		h := &Holdfast{Member: ours.Members[0]}
 		if i > 0 {
-			h.flags = append(h.flags, "--initial-cluster-state=existing")
+			h.Member = orPanic(ours.Add())
+			add := &pb.MemberAddRequest{PeerURLs: []string{h.PeerURL()}}
 			for deadline := time.Now().Add(time.Minute); ; {
 				time.Sleep(50 * time.Millisecond)
-				_, err := pb.NewClusterClient(s.members[0].conn).MemberAdd(t.Context(), &pb.MemberAddRequest{PeerURLs: []string{"http://" + h.peer}})
+				_, err := pb.NewClusterClient(s.members[0].conn).MemberAdd(t.Context(), add)
 				if err == nil {
 					break
 				}
@@ -169,7 +164,7 @@ func startPair(t *testing.T, binary string, p programs) *pair {
 	s.stop = stop
 	var clients []string
 	for _, h := range s.members {
-		clients = append(clients, h.client)
+		clients = append(clients, h.Client)
 	}
 	for i := range 6 {
 		c := &counter{key: fmt.Sprint("counter", i)}
@@ -198,7 +193,7 @@ func (s *pair) counting(t *testing.T, when string) {
 func (s *pair) command(args ...string) *exec.Cmd {
 	var endpoints []string
 	for _, h := range s.members {
-		endpoints = append(endpoints, h.client)
+		endpoints = append(endpoints, h.Client)
 	}
 	cmd := exec.Command(s.binary, append(args, "--endpoints", strings.Join(endpoints, ","))...)
 	cmd.Env = launch.Environment()
@@ -226,8 +221,7 @@ func leads(t *testing.T, conn *grpc.ClientConn) bool {
 // begun returns how many cut-overs the members have begun, as their logs say.
 func (s *pair) begun() (n int) {
 	for _, h := range s.members {
-		log, _ := os.ReadFile(h.logPath())
-		n += strings.Count(string(log), "its writes are stopped")
+		n += strings.Count(h.Log(), "its writes are stopped")
 	}
 	return n
 }

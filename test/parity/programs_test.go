@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -20,7 +19,7 @@ import (
 )
 
 // debianVersion is the version of etcd in Debian's packages.
-const debianVersion = "3.4"
+const debianVersion = launch.DebianEtcd
 
 // programs are the paths of the programs of one version of etcd.
 type programs struct {
@@ -28,40 +27,20 @@ type programs struct {
 	server, etcdctl, tools string // tools restores snapshots
 }
 
-// programsOf returns the programs of a version such as 3.6. It uses Debian's packages, or builds
-// the version in the module etcds/v3.6. If ETCDS_DIR is set, the programs are kept in its
-// subdirectory 3.6, and built only once.
+// programsOf returns the programs of a version such as 3.6.
 func programsOf(t *testing.T, version string) programs {
 	t.Helper()
-	p := programs{version: version}
-	if version == debianVersion {
-		for name, path := range map[string]*string{"etcd": &p.server, "etcdctl": &p.etcdctl} {
-			var err error
-			if *path, err = exec.LookPath(name); err != nil {
-				t.Skip("it needs etcd: apt install etcd-server etcd-client")
-			}
+	find := func(program string) string {
+		path, err := launch.EtcdProgram(version, program)
+		if errors.Is(err, launch.ErrUnavailable) {
+			t.Skip(err)
 		}
-		p.tools = p.etcdctl
-		if out, err := exec.Command(p.server, "--version").Output(); err != nil || !strings.Contains(string(out), "etcd Version: "+version+".") {
-			t.Skipf("%s is not of version %s: %s, %v", p.server, version, out, err)
+		if err != nil {
+			t.Fatal(err)
 		}
-		return p
+		return path
 	}
-	dir := t.TempDir()
-	if kept := os.Getenv("ETCDS_DIR"); kept != "" {
-		dir = orPanic(filepath.Abs(filepath.Join(kept, version)))
-	}
-	p.server, p.etcdctl, p.tools = filepath.Join(dir, "server"), filepath.Join(dir, "etcdctl"), filepath.Join(dir, "etcdutl")
-	if _, err := os.Stat(p.tools); err == nil {
-		return p
-	}
-	build := exec.Command("go", "build", "-ldflags=-s -w", "-o", dir+"/",
-		"go.etcd.io/etcd/server/v3", "go.etcd.io/etcd/etcdctl/v3", "go.etcd.io/etcd/etcdutl/v3")
-	build.Dir = filepath.Join("etcds", "v"+version)
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("build etcd %s: %v\n%s", version, err, out)
-	}
-	return p
+	return programs{version: version, server: find("server"), etcdctl: find("etcdctl"), tools: find("etcdutl")}
 }
 
 // run runs one of the programs and returns its standard output.
@@ -81,21 +60,26 @@ func (p programs) run(t *testing.T, program string, args ...string) string {
 // process is a server of one version of etcd.
 type process struct {
 	programs
-	dir, client, peer string
-	flags             []string // more than all have
-	conn              *grpc.ClientConn
-	running           *launch.Process
+	*launch.Member
+	conn *grpc.ClientConn
 }
 
-// start starts the server with the directory dir. Its settings delay writes of the backend until it
-// stops, so that after a kill, most data is only in the log.
+// etcd returns the server. Its settings delay writes of the backend until it stops, so that after a kill, most data is
+// only in the log.
+func (p programs) etcd() launch.Server {
+	return launch.Etcd(p.server, "--bcrypt-cost", fmt.Sprint(bcryptCost),
+		"--backend-batch-interval", "1h", "--backend-batch-limit", "1000000")
+}
+
+// memberAt returns the only member of a cluster, for a directory that may name its peer address already.
+func memberAt(s launch.Server, dir, peer string) *launch.Member {
+	return &launch.Member{Server: s, Name: "default", Dir: dir, Client: orPanic(launch.FreeAddress()), Peer: peer}
+}
+
+// start starts the server with the directory dir.
 func (p programs) start(t *testing.T, dir, peer string) *process {
 	t.Helper()
-	client, err := launch.FreeAddress()
-	if err != nil {
-		t.Fatal(err)
-	}
-	s := &process{programs: p, dir: dir, client: client, peer: peer}
+	s := &process{programs: p, Member: memberAt(p.etcd(), dir, peer)}
 	s.begin(t)
 	t.Cleanup(func() { s.end(t, syscall.SIGKILL) })
 	return s
@@ -109,15 +93,11 @@ func (s *process) begin(t *testing.T) {
 
 func (s *process) launch(t *testing.T) {
 	t.Helper()
-	client, peer := "http://"+s.client, "http://"+s.peer
-	cmd := exec.Command(s.server, append([]string{"--data-dir", s.dir, "--initial-cluster", "default=" + peer,
-		"--listen-client-urls", client, "--advertise-client-urls", client, "--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer,
-		"--bcrypt-cost", fmt.Sprint(bcryptCost), "--backend-batch-interval", "1h", "--backend-batch-limit", "1000000"}, s.flags...)...)
-	var err error
-	if s.running, err = launch.StartLogged(cmd, s.dir+".log"); err != nil {
+	err := s.Start()
+	if err != nil {
 		t.Fatal(err)
 	}
-	if s.conn, err = dial(s.client); err != nil {
+	if s.conn, err = dial(s.Client); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -127,19 +107,10 @@ func (s *process) ready(t *testing.T) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	ended := s.running.Done()
-	go func() { // a server that has ended will not answer
-		select {
-		case <-ended:
-			cancel()
-		case <-ctx.Done():
-		}
-	}()
-	// A linearizable read needs a leader.
-	if _, err := pb.NewKVClient(s.conn).Range(ctx, &pb.RangeRequest{Key: []byte("x")}, grpc.WaitForReady(true)); err != nil {
-		t.Fatalf("start etcd %s: %v\n%s", s.version, err, tail(s.dir+".log"))
+	if err := s.Ready(ctx); err != nil {
+		t.Fatalf("start etcd %s: %v", s.version, err)
 	}
-	r, err := pb.NewMaintenanceClient(s.conn).Status(ctx, &pb.StatusRequest{})
+	r, err := pb.NewMaintenanceClient(s.conn).Status(ctx, &pb.StatusRequest{}, grpc.WaitForReady(true))
 	if err != nil || !strings.HasPrefix(r.Version, s.version+".") {
 		t.Fatalf("the server is of version %s, not %s: %v", r.GetVersion(), s.version, err)
 	}
@@ -150,7 +121,7 @@ func (s *process) end(t *testing.T, signal syscall.Signal) {
 	t.Helper()
 	_ = s.conn.Close()
 	// etcd ends by raising the signal again, so it has no exit code.
-	if err := s.running.End(signal); errors.Is(err, launch.ErrStillRan) {
+	if err := s.End(signal); errors.Is(err, launch.ErrStillRan) {
 		t.Errorf("etcd %s: %v", s.version, err)
 	}
 }

@@ -44,10 +44,11 @@ func TestEtcdsReturnIntegration(t *testing.T) {
 			makeLarge(t, h.Conn())
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
-			if out, err := exec.CommandContext(ctx, binary, "follow", "return", "--max-hold=10s", "--endpoints", h.client, "--to", e.client).CombinedOutput(); err != nil {
+			args := []string{"follow", "return", "--max-hold=10s", "--endpoints", h.Client, "--to", e.Client}
+			if out, err := exec.CommandContext(ctx, binary, args...).CombinedOutput(); err != nil {
 				t.Fatalf("follow return: %v\n%s", err, out)
 			}
-			verified(t, binary, h.client, e.client, true)
+			verified(t, binary, h.Client, e.Client, true)
 			if _, err := pb.NewKVClient(h.Conn()).Put(ctx, &pb.PutRequest{Key: []byte("late")}); err == nil || !strings.Contains(err.Error(), "--follow=") {
 				t.Errorf("a write to Holdfast ends with %v", err)
 			}

@@ -53,15 +53,15 @@ func failsInOurDirectory(t *testing.T, p programs, binary string, nested bool) {
 		t.Fatalf("nested %v, but member/FORMAT: %v", nested, err)
 	}
 
-	e := &process{programs: p, dir: dir, client: h.client, peer: h.peer}
+	e := &process{programs: p, Member: memberAt(p.etcd(), dir, h.Peer)}
 	e.launch(t)
 	select {
-	case <-e.running.Done():
+	case <-e.Done():
 	case <-time.After(time.Minute):
 	}
 	e.end(t, syscall.SIGKILL)
-	if said := tail(dir + ".log"); e.running.Cmd.ProcessState.ExitCode() <= 0 {
-		t.Fatalf("nested %v: etcd did not fail: %v\n%s", nested, e.running.Cmd.ProcessState, said)
+	if said := e.LogTail(); e.Cmd.ProcessState.ExitCode() <= 0 {
+		t.Fatalf("nested %v: etcd did not fail: %v\n%s", nested, e.Cmd.ProcessState, said)
 	}
 
 	if err := h.start(); err != nil {

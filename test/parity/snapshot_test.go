@@ -288,11 +288,7 @@ func importInto(t *testing.T, binary, from, dir, peer string, args ...string) st
 
 func startImported(t *testing.T, binary, dir, peer string) *Holdfast {
 	t.Helper()
-	client, err := launch.FreeAddress()
-	if err != nil {
-		t.Fatal(err)
-	}
-	h := &Holdfast{binary: binary, dir: dir, settings: DefaultSettings, client: client, peer: peer}
+	h := &Holdfast{Member: memberAt(holdfastServer(binary, DefaultSettings), dir, peer)}
 	if err := h.start(); err != nil {
 		t.Fatal(err)
 	}
@@ -440,7 +436,7 @@ func TestExport(t *testing.T) {
 	}
 	defer e.Close()
 	compareAll(t, h.Conn(), e.Conn())
-	if entries, err := os.ReadDir(filepath.Join(h.dir, "scratch")); err == nil && len(entries) > 0 {
+	if entries, err := os.ReadDir(filepath.Join(h.Dir, "scratch")); err == nil && len(entries) > 0 {
 		t.Errorf("the snapshot has left %v", entries)
 	}
 }
