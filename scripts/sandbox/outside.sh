@@ -15,7 +15,7 @@ else
 	scripts/release.sh build "$work/bin/holdfast"
 fi
 scripts/release.sh packages "$work/dist" "$work/bin/holdfast"
-go build -trimpath -o "$work/bin/ledger" ./internal/testkit/ledger
+go build -trimpath -o "$work/bin/ledger" ./internal/testkit/ledger/writer
 
 # released puts the sources of a release of scripts/released.sh into $work/released/$1, and its static binary into the
 # file "binary" there. $2 may name a binary that is built already.
