@@ -3,11 +3,12 @@ package month
 import (
 	"crypto/sha256"
 	"fmt"
-	"hash/crc32"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/concurrency"
+
+	"holdfast/internal/testkit/ledger"
 )
 
 const (
@@ -15,21 +16,6 @@ const (
 	clockKey     = ledgerPrefix + "clock" // has the number of the minute
 	queueLength  = 100
 )
-
-// ledger has the acknowledged version of each key.
-type ledger map[string]version
-
-type version struct {
-	checksum uint32
-	revision int64
-}
-
-func (l ledger) put(key, value string, revision int64) {
-	l[key] = version{crc32.ChecksumIEEE([]byte(value)), revision}
-}
-
-// digest does not depend on the order of writes, because fmt sorts the keys of a map.
-func (l ledger) digest() [sha256.Size]byte { return sha256.Sum256(fmt.Append(nil, l)) }
 
 // state is the ledger at one time. It is small, because the test shares the heap that it measures.
 type state struct {
@@ -47,13 +33,13 @@ type application struct {
 	lease  clientv3.LeaseID
 	clocks clientv3.WatchChan
 	minute int
-	ledger ledger
+	ledger ledger.Keys
 }
 
 var appLogin = &clientv3.AuthConfig{Username: "app", Password: "password"}
 
 func startApplication(c *cluster) *application {
-	a := &application{cluster: c, client: c.connect(appLogin, c.endpoints...), ledger: ledger{}}
+	a := &application{cluster: c, client: c.connect(appLogin, c.endpoints...), ledger: ledger.Keys{}}
 	lease, err := a.client.Grant(c.soon(), 3600)
 	c.must(err)
 	a.lease = lease.ID
@@ -92,7 +78,7 @@ func (a *application) clock() string { return fmt.Sprintf("minute %08d", a.minut
 func (a *application) put(key, value string) {
 	r, err := a.client.Put(a.soon(), key, value)
 	a.must(err)
-	a.ledger.put(key, value, r.Header.Revision)
+	a.ledger.Put(key, []byte(value), r.Header.Revision)
 }
 
 // visit runs a client that connects, logs in, watches and locks. It then leaves without releasing anything. Its
@@ -112,5 +98,5 @@ func (a *application) visit() {
 // settledState returns the current state, with a time at which the archive has it too.
 func (a *application) settledState() state {
 	time.Sleep(3 * tick)
-	return state{time.Now(), a.clock(), a.ledger.digest()}
+	return state{time.Now(), a.clock(), a.ledger.Digest()}
 }

@@ -10,6 +10,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"holdfast/internal/testkit/ledger"
 	"holdfast/internal/testkit/membertest"
 )
 
@@ -113,11 +114,11 @@ func (c *cluster) checkRestore(want state, source string, flags ...string) {
 		"--listen-peer-urls="+c.freeURL(), "--initial-advertise-peer-urls=https://localhost:2380"), c.options())
 	got, err := c.connect(nil, endpoint).Get(c.soon(), ledgerPrefix, clientv3.WithPrefix())
 	c.must(err)
-	restored := ledger{}
+	restored := ledger.Keys{}
 	for _, kv := range got.Kvs {
-		restored.put(string(kv.Key), string(kv.Value), kv.ModRevision)
+		restored.Put(string(kv.Key), kv.Value, kv.ModRevision)
 	}
-	if restored.digest() != want.digest {
+	if restored.Digest() != want.digest {
 		c.t.Errorf("the %d keys from %s %v differ from the ledger of %v", len(restored), source, flags, want.at)
 	}
 	c.must(member.Close())

@@ -1,7 +1,7 @@
-// Command ledger writes 20 new keys a second with etcd's client until it gets SIGTERM. Then it checks that the cluster has
-// every acknowledged write, and prints the longest pause. Its first line says that a write has succeeded.
+// Command writer writes 20 new keys a second with etcd's client until it gets SIGTERM. Then it checks that the cluster
+// has every acknowledged write, and prints the longest pause. Its first line says that a write has succeeded.
 //
-//	ledger [-cacert=FILE -cert=FILE -key=FILE] [-max-pause=DURATION] ENDPOINT...
+//	writer [-cacert=FILE -cert=FILE -key=FILE] [-max-pause=DURATION] ENDPOINT...
 package main
 
 import (
@@ -16,6 +16,8 @@ import (
 	"go.etcd.io/etcd/client/pkg/v3/transport"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
+
+	"holdfast/internal/testkit/ledger"
 )
 
 func main() {
@@ -43,68 +45,66 @@ func run(files transport.TLSInfo, endpoints []string, maxPause time.Duration) er
 		return err
 	}
 	defer client.Close()
-	l := &ledger{client: client, prefix: fmt.Sprintf("client-%d/", time.Now().UnixNano()), acknowledged: map[string]int64{}, last: time.Now()}
+	prefix := fmt.Sprintf("client-%d/", time.Now().UnixNano())
+	w := &writer{client: client, prefix: prefix, acknowledged: ledger.Keys{}, last: time.Now()}
 	// The last write must succeed, so that a pause at the end counts.
-	for pace := time.Tick(50 * time.Millisecond); !l.write() || stopped.Err() == nil; <-pace {
-		if time.Since(l.last) > 5*time.Minute {
-			return fmt.Errorf("no write has succeeded since %v", l.last)
+	for pace := time.Tick(50 * time.Millisecond); !w.write() || stopped.Err() == nil; <-pace {
+		if time.Since(w.last) > 5*time.Minute {
+			return fmt.Errorf("no write has succeeded since %v", w.last)
 		}
 	}
-	fmt.Printf("%d writes, %d errors, longest pause %.2f s\n", len(l.acknowledged), l.attempts-len(l.acknowledged), l.longest.Seconds())
-	if err := l.compare(); err != nil {
+	fmt.Printf("%d writes, %d errors, longest pause %.2f s\n",
+		len(w.acknowledged), w.attempts-len(w.acknowledged), w.longest.Seconds())
+	if err := w.compare(); err != nil {
 		return err
 	}
-	if l.longest > maxPause {
+	if w.longest > maxPause {
 		return fmt.Errorf("that pause is longer than %v", maxPause)
 	}
 	return nil
 }
 
-type ledger struct {
+type writer struct {
 	client       *clientv3.Client
 	prefix       string
 	attempts     int
-	acknowledged map[string]int64 // the revisions of the keys
-	last         time.Time        // of an acknowledgment
+	acknowledged ledger.Keys
+	last         time.Time // of an acknowledgment
 	longest      time.Duration
 }
 
 // write writes a new key, and reports whether that was acknowledged.
-func (l *ledger) write() bool {
+func (w *writer) write() bool {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 	defer cancel()
-	l.attempts++
-	key := fmt.Sprint(l.prefix, l.attempts)
-	response, err := l.client.Put(ctx, key, key)
+	w.attempts++
+	key := fmt.Sprint(w.prefix, w.attempts)
+	response, err := w.client.Put(ctx, key, key)
 	if err != nil {
 		log.Print(err)
 		return false
 	}
-	if pause := time.Since(l.last); len(l.acknowledged) == 0 {
+	if pause := time.Since(w.last); len(w.acknowledged) == 0 {
 		fmt.Println("writing")
-	} else if l.longest = max(l.longest, pause); pause > time.Second/2 {
+	} else if w.longest = max(w.longest, pause); pause > time.Second/2 {
 		log.Printf("a pause of %.2f s has ended at member %x", pause.Seconds(), response.Header.MemberId)
 	}
-	l.acknowledged[key], l.last = response.Header.Revision, time.Now()
+	w.acknowledged.Put(key, []byte(key), response.Header.Revision)
+	w.last = time.Now()
 	return true
 }
 
 // compare returns an error unless the cluster has every acknowledged write at its revision.
-func (l *ledger) compare() error {
+func (w *writer) compare() error {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	stored, err := l.client.Get(ctx, l.prefix, clientv3.WithPrefix())
+	response, err := w.client.Get(ctx, w.prefix, clientv3.WithPrefix())
 	if err != nil {
 		return err
 	}
-	lost := len(l.acknowledged)
-	for _, kv := range stored.Kvs {
-		if l.acknowledged[string(kv.Key)] == kv.ModRevision && string(kv.Value) == string(kv.Key) {
-			lost--
-		}
+	stored := ledger.Keys{}
+	for _, kv := range response.Kvs {
+		stored.Put(string(kv.Key), kv.Value, kv.ModRevision)
 	}
-	if lost > 0 {
-		return fmt.Errorf("%d acknowledged writes are lost", lost)
-	}
-	return nil
+	return w.acknowledged.CheckKept(stored)
 }
