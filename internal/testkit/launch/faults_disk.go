@@ -45,16 +45,16 @@ func failSyncs(position int) Fault {
 			return nil, err
 		}
 		return &Outage{felt: failing.felt, heal: func() error {
-			if err := failing.Heal(); err != nil || !rule.felt.Load() {
-				return err
+			if !rule.felt.Load() {
+				return failing.Heal()
 			}
 			ctx, cancel := context.WithTimeout(ctx, patience)
 			defer cancel()
 			select {
 			case <-m.Done():
-				return m.Start()
+				return errors.Join(failing.Heal(), m.Start())
 			case <-ctx.Done():
-				return fmt.Errorf("%s runs after a failed sync: %w", m, ctx.Err())
+				return errors.Join(failing.Heal(), fmt.Errorf("%s runs after a failed sync: %w", m, ctx.Err()))
 			}
 		}}, nil
 	}}
