@@ -15,6 +15,7 @@ import (
 	"holdfast/bench/faults"
 	"holdfast/bench/systems"
 	"holdfast/internal/testkit/launch"
+	"holdfast/internal/testkit/ledger"
 )
 
 // TestMain allows the test binary to be etcd.
@@ -93,15 +94,15 @@ func TestEnduranceLedger(t *testing.T) {
 	must(client, err)
 	defer client.Close()
 
-	l := &ledger{prefix: "/", keys: map[string]ledgerVersion{}, retained: &retainedData{}}
+	l := &serialLedger{prefix: "/", keys: ledger.Keys{}, retained: &retainedData{}}
 	must(nil, l.write(ctx, client, "/a", randomBytes(1000)))
-	unanswered := &ledger{l.prefix, l.serial, maps.Clone(l.keys), &retainedData{}}
+	unanswered := &serialLedger{l.prefix, l.serial, maps.Clone(l.keys), &retainedData{}}
 	must(nil, unanswered.write(ctx, client, "/a", []byte("2")))
 	must(nil, l.write(ctx, client, "/a", []byte("2")))
 	must(nil, l.verify(ctx, client))
 	const live = int64(len("/a2/serial2") + 2*versionOverhead)
 	for _, want := range []int64{2*live + 999, live} {
-		if got, _ := l.retained.compact(l.keys["/a"].revision); got != want {
+		if got, _ := l.retained.compact(l.keys["/a"].Revision); got != want {
 			t.Errorf("%d bytes are retained, want %d", got, want)
 		}
 	}

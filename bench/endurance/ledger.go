@@ -3,7 +3,6 @@ package endurance
 import (
 	"context"
 	"fmt"
-	"hash/crc32"
 	"slices"
 	"strconv"
 	"sync"
@@ -12,41 +11,36 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"holdfast/bench/kubeobject"
+	"holdfast/internal/testkit/ledger"
 )
 
-// A ledger has the acknowledged state of the keys with one prefix. One goroutine writes them.
+// A serialLedger has the acknowledged state of the keys with one prefix. One goroutine writes them.
 //
 // Each write also puts its number into the ledger's serial key, and succeeds only if the previous number is there. So a
 // write may be repeated after a timeout, and is still applied once. A watch can tell by the numbers that it has missed
 // a write.
-type ledger struct {
+type serialLedger struct {
 	prefix   string
 	serial   int // of the last write
-	keys     map[string]ledgerVersion
+	keys     ledger.Keys
 	retained *retainedData
-}
-
-// A ledgerVersion is the last version of a key. It is zero for a key that does not exist.
-type ledgerVersion struct {
-	revision int64
-	bytes    int64 // as the bound counts them
-	checksum uint32
 }
 
 // versionOverhead is what the bound allows for each version, beside its key and value.
 const versionOverhead = 70
 
-func versionOf(key string, value []byte, revision int64) ledgerVersion {
-	return ledgerVersion{revision, int64(len(key) + len(value) + versionOverhead), crc32.ChecksumIEEE(value)}
+// boundBytes returns the size of a version as the bound counts it.
+func boundBytes(key string, valueSize int) int64 {
+	return int64(len(key) + valueSize + versionOverhead)
 }
 
-func (l *ledger) serialKey() string { return l.prefix + "serial" }
+func (l *serialLedger) serialKey() string { return l.prefix + "serial" }
 
 // write puts a value, or deletes the key if value is nil. It compares the key's revision, as kube-apiserver does. After
 // an error, the caller must repeat the same call.
-func (l *ledger) write(ctx context.Context, kv clientv3.KV, key string, value []byte) error {
+func (l *serialLedger) write(ctx context.Context, kv clientv3.KV, key string, value []byte) error {
 	unchanged := func(key string) clientv3.Cmp {
-		return clientv3.Compare(clientv3.ModRevision(key), "=", l.keys[key].revision)
+		return clientv3.Compare(clientv3.ModRevision(key), "=", l.keys[key].Revision)
 	}
 	change, serial := clientv3.OpPut(key, string(value)), strconv.Itoa(l.serial+1)
 	if value == nil {
@@ -72,19 +66,22 @@ func (l *ledger) write(ctx context.Context, kv clientv3.KV, key string, value []
 	return nil
 }
 
-func (l *ledger) record(key string, value []byte, revision int64) {
-	written := versionOf(key, value, revision)
-	obsolete := l.keys[key].bytes
-	if l.keys[key] = written; value == nil {
-		delete(l.keys, key)
-		obsolete += written.bytes // the record of the deletion
+func (l *serialLedger) record(key string, value []byte, revision int64) {
+	written, obsolete := boundBytes(key, len(value)), int64(0)
+	if old, exists := l.keys[key]; exists {
+		obsolete = boundBytes(key, old.Size)
 	}
-	l.retained.add(revision, written.bytes, obsolete)
+	l.keys.Put(key, value, revision)
+	if value == nil {
+		delete(l.keys, key)
+		obsolete += written // the record of the deletion
+	}
+	l.retained.add(revision, written, obsolete)
 }
 
 // verify lists the keys in pages, and compares them with the ledger.
-func (l *ledger) verify(ctx context.Context, kv clientv3.KV) error {
-	count := 0
+func (l *serialLedger) verify(ctx context.Context, kv clientv3.KV) error {
+	stored := ledger.Keys{}
 	for from, more := l.prefix, true; more; {
 		page, err := kv.Get(ctx, from, clientv3.WithRange(kubeobject.EndOf(l.prefix)), clientv3.WithLimit(50))
 		if err != nil {
@@ -92,21 +89,22 @@ func (l *ledger) verify(ctx context.Context, kv clientv3.KV) error {
 		}
 		for _, found := range page.Kvs {
 			key := string(found.Key)
-			if got := versionOf(key, found.Value, found.ModRevision); got != l.keys[key] {
-				return fmt.Errorf("%w: %s is %+v, but %+v was acknowledged", errViolation, key, got, l.keys[key])
+			if _, twice := stored[key]; twice {
+				return fmt.Errorf("%w: %s is listed twice", errViolation, key)
 			}
+			stored.Put(key, found.Value, found.ModRevision)
 			from = key + "\x00"
 		}
-		count, more = count+len(page.Kvs), page.More
+		more = page.More
 	}
-	if count != len(l.keys) {
-		return fmt.Errorf("%w: %s has %d keys, but %d were acknowledged", errViolation, l.prefix, count, len(l.keys))
+	if err := l.keys.CheckEqual(stored); err != nil {
+		return fmt.Errorf("%w: %w", errViolation, err)
 	}
 	return nil
 }
 
 // watch watches the keys until ctx ends or the member cancels the watch. Any goroutine may call it.
-func (l *ledger) watch(ctx context.Context, w clientv3.Watcher) error {
+func (l *serialLedger) watch(ctx context.Context, w clientv3.Watcher) error {
 	ctx, cancel := context.WithCancel(clientv3.WithRequireLeader(ctx))
 	defer cancel()
 	var last *mvccpb.KeyValue

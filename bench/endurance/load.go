@@ -15,6 +15,7 @@ import (
 	"go.etcd.io/etcd/client/v3/concurrency"
 
 	"holdfast/bench/kubeobject"
+	"holdfast/internal/testkit/ledger"
 )
 
 // A writePattern is one way to write. Its live data stops growing within the first gigabyte of the whole load.
@@ -74,7 +75,7 @@ type enduranceLoad struct {
 	session    *concurrency.Session // is kept alive for the whole run
 	megabytes  float64
 	seed       uint64
-	ledgers    []*ledger
+	ledgers    []*serialLedger
 	retained   retainedData
 
 	served, failed atomic.Int64 // attempts
@@ -108,7 +109,7 @@ func (l *enduranceLoad) start(ctx context.Context, group *errgroup.Group) {
 	for _, p := range writePatterns {
 		for i := range p.writers {
 			prefix := fmt.Sprint(p.prefix, i, "/")
-			keys := &ledger{prefix: prefix, keys: map[string]ledgerVersion{}, retained: &l.retained}
+			keys := &serialLedger{prefix: prefix, keys: ledger.Keys{}, retained: &l.retained}
 			l.ledgers = append(l.ledgers, keys)
 			random := rand.New(rand.NewPCG(l.seed, uint64(len(l.ledgers))))
 			group.Go(func() error { return l.runWriter(ctx, p, keys, random) })
@@ -133,7 +134,7 @@ func (l *enduranceLoad) count(err error) error {
 }
 
 // runWriter writes the keys of a ledger at the pattern's rate.
-func (l *enduranceLoad) runWriter(ctx context.Context, p writePattern, keys *ledger, random *rand.Rand) error {
+func (l *enduranceLoad) runWriter(ctx context.Context, p writePattern, keys *serialLedger, random *rand.Rand) error {
 	write := func(key int, value []byte) error {
 		// A write goes on after the end of ctx, because the ledger must know its result.
 		return persist(l.client.Ctx(), func(ctx context.Context) error {
