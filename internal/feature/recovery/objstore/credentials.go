@@ -93,9 +93,18 @@ func (s *credentialChain) fromNamedSource(ctx context.Context) (source string, v
 	if os.Getenv("AWS_ROLE_ARN") != "" {
 		return "AWS_ROLE_ARN", value, errors.New(webIdentityVariable + " is not set")
 	}
-	if path := os.Getenv(credentialsFileVariable); path != "" {
-		if _, err := os.Stat(path); err != nil {
-			return credentialsFileVariable, value, err
+	// A file that the user has named was meant to have the credentials. An empty one only switches off ~/.aws.
+	for _, variable := range []string{credentialsFileVariable, configFileVariable} {
+		path := os.Getenv(variable)
+		if path == "" {
+			continue
+		}
+		info, err := os.Stat(path)
+		if err == nil && info.Size() > 0 && variable == credentialsFileVariable {
+			err = fmt.Errorf("%s has no credentials in the profile default: choose one with AWS_PROFILE", path)
+		}
+		if err != nil {
+			return variable, value, err
 		}
 	}
 	return "", value, nil

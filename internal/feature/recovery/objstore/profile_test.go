@@ -90,7 +90,7 @@ func TestNamedCredentialsWork(t *testing.T) {
 		{"base", "", "AWS_PROFILE=base"},
 		{"own", ownKeys + "s3 =|  addressing_style = path", ""},
 		{"variable", ownKeys, "AWS_ACCESS_KEY_ID=variable AWS_SECRET_ACCESS_KEY=s"},
-		{"machine", "[default]|region=eu-west-1", "AWS_PROFILE="},
+		{"machine", "[default]|region=eu-west-1", "AWS_PROFILE= AWS_SHARED_CREDENTIALS_FILE="},
 		{"base-r-holdfast", "[default]|role_arn=r|source_profile=base", "AWS_PROFILE="},
 		{"base-r-night42", "role_arn=r|source_profile=base|role_session_name=night|external_id=42", ""},
 		{"own-r-holdfast", ownKeys + "role_arn=r|source_profile=p", ""},
@@ -144,6 +144,8 @@ func TestNamedCredentialsFailByName(t *testing.T) {
 		{`AWS_SECRET_ACCESS_KEY: the secret`, "", "AWS_PROFILE= AWS_ACCESS_KEY_ID=half"},
 		{`AWS_ROLE_ARN: AWS_WEB`, "", "AWS_PROFILE= AWS_ROLE_ARN=r"},
 		{`AWS_SHARED_CREDENTIALS_FILE: .*gone`, "", "AWS_PROFILE= AWS_SHARED_CREDENTIALS_FILE=DIR/gone"},
+		{`AWS_SHARED_CREDENTIALS_FILE: .*profile default`, "", "AWS_PROFILE="},
+		{`AWS_CONFIG_FILE: .*gone`, "", "AWS_PROFILE= AWS_SHARED_CREDENTIALS_FILE= AWS_CONFIG_FILE=DIR/gone"},
 	} {
 		t.Run(fmt.Sprint(n), func(t *testing.T) {
 			i, s := newIdentities(t, c.config, c.variables)

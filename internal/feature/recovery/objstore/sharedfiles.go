@@ -17,6 +17,7 @@ import (
 
 const (
 	credentialsFileVariable = "AWS_SHARED_CREDENTIALS_FILE"
+	configFileVariable      = "AWS_CONFIG_FILE"
 	maxSharedFileBytes      = 4 << 20
 )
 
@@ -30,7 +31,7 @@ type sharedFiles struct {
 // user has named a profile.
 func readSharedFiles(needed bool) (*sharedFiles, error) {
 	f := &sharedFiles{profiles: map[string]profile{}}
-	config, err := f.read("AWS_CONFIG_FILE", "config", needed)
+	config, err := f.read(configFileVariable, "config", needed)
 	if err != nil {
 		return nil, err
 	}
