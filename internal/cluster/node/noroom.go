@@ -34,6 +34,10 @@ func (h *Handle) noteRoom(needs *atomic.Uint64, err error) {
 // missingRoom returns how many bytes the operator must free, so that the member can free its garbage.
 func (h *Handle) missingRoom() uint64 {
 	needs := max(h.sweepNeeds.Load(), h.reclaimNeeds.Load())
+	if h.DB.MergesBlocked() && h.DB.Enter() == nil {
+		needs = max(needs, h.DB.RoomToReclaim())
+		h.DB.Leave()
+	}
 	if needs == 0 {
 		return 0
 	}

@@ -28,9 +28,7 @@ type diskSpace struct {
 	reserveBytes uint64 // Options.ReserveBytes
 	postpone     func(closing <-chan struct{})
 
-	merges  atomic.Int32  // number of merges that are running
-	floor   atomic.Uint64 // free bytes that these merges must leave; 0 until one of them writes
-	refused atomic.Bool   // a merge was given up, and none has waited since
+	mergeState
 
 	lastFree atomic.Uint64 // the last result of free, for callers that must not ask the file system
 	replaced atomic.Uint64 // bytes of replaced files that were still on disk at the last call of DB.Garbage
@@ -76,37 +74,6 @@ func (r *diskSpace) roomFor(bytes uint64) error {
 // table and the ten times as many bytes below it.
 func (r *diskSpace) scarce() bool { return r.free() < 12*r.levelBytes }
 
-// mergeBegins counts a merge; the first one resets floor. It runs under Pebble's lock and must not ask the file system.
-func (r *diskSpace) mergeBegins() {
-	if r.merges.Add(1) == 1 {
-		r.floor.Store(0)
-	}
-}
-
-// mergeFloor returns how many bytes the running merges must leave free. Their first table decides it.
-func (r *diskSpace) mergeFloor() uint64 {
-	if r.floor.Load() == 0 {
-		r.floor.CompareAndSwap(0, max(r.leaveFree(), 1))
-	}
-	return r.floor.Load()
-}
-
-// mergeEnds notes whether the merge was given up for lack of space, so that the next one waits before it writes.
-func (r *diskSpace) mergeEnds(merge pebble.CompactionInfo) {
-	r.merges.Add(-1)
-	if !errors.Is(merge.Err, ErrNoRoom) {
-		return
-	}
-	r.refused.Store(true)
-	input := uint64(0)
-	for _, level := range merge.Input {
-		for _, t := range level.Tables {
-			input += t.Size
-		}
-	}
-	r.wanted.Store(input)
-}
-
 // measureRoom precedes each step that frees space. On a scarce disk it waits until Pebble has removed the files that
 // the last step has replaced, and measures those that readers keep.
 func (db *DB) measureRoom() error {
@@ -122,7 +89,7 @@ func (db *DB) measureRoom() error {
 // steps that follow it.
 func (db *DB) RoomToReclaim() uint64 {
 	r, m := &db.monitor.disk, db.Metrics()
-	output := max(r.wanted.Load(), min(db.usage(m), r.levelBytes), m.MemTable.Size)
+	output := max(r.wanted.Load(), min(db.usage(m), r.levelBytes), db.flushBytes(m))
 	return output + r.levelBytes
 }
 
@@ -132,10 +99,18 @@ func (db *DB) Free() uint64 { return db.monitor.disk.free() }
 // SpaceToFlush returns ErrNoRoom if the memtables might not fit on the disk. A failed flush is a
 // failure of the store, so optional work asks before it causes one.
 func (db *DB) SpaceToFlush() error {
-	if free, need := db.Free(), db.Metrics().MemTable.Size; free < need {
+	if free, need := db.Free(), db.flushBytes(db.Metrics()); free < need {
 		return fmt.Errorf("%w: a flush may take %d bytes, and %d are free", ErrNoRoom, need, free)
 	}
 	return nil
+}
+
+// flushBytes estimates the disk space that a flush takes at most. On a scarce disk it writes a table and a blob file for
+// each span, and each file takes whole blocks of the file system.
+func (db *DB) flushBytes(m *pebble.Metrics) uint64 {
+	const bytesPerSpan = 16 << 10
+	spans := db.usage(m) / max(db.monitor.spans.bytes, 1)
+	return m.MemTable.Size + min(spans*bytesPerSpan, db.LevelBytes()/2)
 }
 
 // MergeSpace returns about how much free disk space Merge needs.

@@ -83,11 +83,10 @@ func (g *guardedFS) Create(name string, category vfs.DiskWriteCategory) (vfs.Fil
 	}
 	fs := g.FS
 	if r := &g.monitor.disk; category == MergeCategory && r.postpone != nil {
-		// Pebble repeats a merge at once that was given up.
-		if r.refused.Swap(false) {
-			r.postpone(g.monitor.closing)
+		var err error
+		if fs, err = r.mergeFS(g.FS, g.monitor.closing); err != nil {
+			return nil, err
 		}
-		fs = optionalFS{g.FS, r, r.mergeFloor()}
 	}
 	if err := g.beforeMarker(name); err != nil {
 		return nil, err

@@ -92,7 +92,7 @@ func (a *monitor) listener() *pebble.EventListener {
 	return &pebble.EventListener{
 		CompactionBegin: func(info pebble.CompactionInfo) {
 			a.nextDepth.Store(int32(a.depthFor(info)))
-			a.disk.mergeBegins()
+			a.disk.mergeBegins(info)
 		},
 		CompactionEnd: func(info pebble.CompactionInfo) {
 			a.disk.mergeEnds(info)

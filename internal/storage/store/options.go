@@ -47,7 +47,7 @@ type Options struct {
 	ManualCompactions bool
 
 	// SerialCompactions reports whether one compaction at a time is enough at the moment. If it is nil, there
-	// may always be two, and after large deletions there are. With one at a time, even a compaction that only
+	// may be two unless the disk is nearly full. With one at a time, even a compaction that only
 	// drops whole tables waits for its turn.
 	SerialCompactions func() bool
 
@@ -99,12 +99,17 @@ func pebbleOptions(fs vfs.FS, o Options, a *monitor) *pebble.Options {
 		L0CompactionFileThreshold:   500,
 		L0StopWritesThreshold:       l0StopWrites,
 		LBaseMaxBytes:               o.LevelBytes,
-		CompactionConcurrencyRange:  o.merges,
 		MaxManifestFileSize:         max(o.LevelBytes/16, 256<<10), // Pebble's 128 MiB would fill a small disk
 		BytesPerSync:                1 << 20,
 		EventListener:               a.listener(),
 		LoggerAndTracer:             &logger{monitor: a, logf: o.Logf},
 		DisableAutomaticCompactions: o.ManualCompactions,
+	}
+	p.CompactionConcurrencyRange = func() (usual, most int) {
+		if a.disk.oneMergeAtATime() {
+			return 1, 1
+		}
+		return o.merges()
 	}
 	p.DisableTableStats = o.ManualCompactions
 	if o.ManualCompactions {

@@ -148,3 +148,66 @@ func TestBytesAfterClose(t *testing.T) {
 		t.Errorf("%+v before and %+v after Close: %v", open, db.Bytes(), err)
 	}
 }
+
+// overfill adds flushes of random records all over a filled store, without any merge. It then opens the store with this
+// many bytes free. Each pause after a merge was given up calls postpone.
+func overfill(t *testing.T, disk *smallDisk, flushes int, free int64, postpone func(<-chan struct{})) *DB {
+	t.Helper()
+	mustAll(t, filled(t, disk).Close(true))
+	db := testOpen(t, disk, Options{ManualCompactions: true})
+	for flush := range flushes {
+		for i := flush; i < filledRecords; i += 50 {
+			mustAll(t, db.Set(filledKey(i), largeValue(i)[:4000], pebble.NoSync))
+		}
+		mustAll(t, db.Flush())
+	}
+	mustAll(t, db.Close(true))
+	disk.size.Store(disk.used() + free)
+	// With these sizes the last level follows level 0, so that a merge of level 0 takes the whole store.
+	return testOpen(t, disk, Options{MemTableBytes: 256 << 10, LevelBytes: 11 << 20, Postpone: postpone})
+}
+
+// A merge that only balances levels does not start if it cannot fit. So it causes no pause, and others get their turn.
+func TestOversizedMergeDoesNotStart(t *testing.T) {
+	disk := newSmallDisk(1 << 30)
+	db := overfill(t, disk, 8, 6<<20, func(<-chan struct{}) { t.Error("a merge has started and was given up") })
+	for db.Metrics().Levels[0].TablesCount >= 8 { // until Pebble has merged level 0 within itself instead
+		<-db.Changed()
+	}
+	if failed := db.Metrics().Compact.FailedCount; failed == 0 || db.MergesBlocked() {
+		t.Errorf("%d merges were refused, and merges are blocked: %v", failed, db.MergesBlocked())
+	}
+}
+
+// If Pebble repeats a merge that does not fit, the store says so. The room that it asks for ends that.
+func TestBlockedMergesAreReported(t *testing.T) {
+	disk, paused := newSmallDisk(1<<30), make(chan struct{})
+	db := overfill(t, disk, 8, 1500<<10, func(closing <-chan struct{}) {
+		for range 2 { // the test looks at the store in between
+			select {
+			case paused <- struct{}{}:
+			case <-closing:
+			}
+		}
+	})
+	if <-paused; !db.MergesBlocked() {
+		t.Error("the store does not report that its merges are blocked")
+	}
+	disk.size.Store(disk.used() + int64(db.RoomToReclaim()))
+	for <-paused; db.MergesBlocked(); {
+		select {
+		case <-db.Changed():
+		case <-paused:
+			t.Fatal("the merge still does not fit")
+		}
+	}
+}
+
+// A flush writes small files for each span, so room for the memtables alone is not enough.
+func TestFlushNeedsRoomForItsFiles(t *testing.T) {
+	db := filled(t, newSmallDisk(1<<30))
+	m, spans := db.Metrics(), uint64(len(db.monitor.spans.findEnds()))
+	if need := db.flushBytes(m); spans == 0 || need < m.MemTable.Size+spans*4096 {
+		t.Errorf("a flush over %d spans is said to take %d bytes", spans, need)
+	}
+}
