@@ -63,6 +63,9 @@ func (f *Follower) hold(ctx context.Context, q *holdfastpb.FollowHoldRequest) (*
 		return nil, errReopened
 	case len(now.Fences) > 0:
 		return nil, errHeld
+	case now.State == machine.TookOver && q.Target == uint64(now.Source) && f.sourceIsHoldfast.Load():
+		return nil, errors.New("the former source is Holdfast, and \"follow return\" works only to an etcd: restart " +
+			"it with empty data directories and --follow, and run \"holdfast follow cutover\" there")
 	case q.OnlyCheck:
 		fronts, err := f.canForwardTo(ctx, ident.ClusterID(q.Target))
 		return &holdfastpb.FollowHoldResponse{Header: f.header(), Fronts: fronts}, err

@@ -40,6 +40,9 @@ func (f *Follower) failbackStatus(now *machine.Following) *holdfastpb.FollowWayB
 	case report != nil && report.TargetRevision < 0: // the etcd has diverged, which is reported as -revision-1
 		w.Target, w.Revision = report.Target, -report.TargetRevision-1
 	case now.State == machine.TookOver && (report == nil || report.Target == uint64(now.Source)):
+		if f.sourceIsHoldfast.Load() {
+			return nil
+		}
 		w.Target, w.Revision, w.Flags = uint64(now.Source), int64(now.Final), f.returnFlags()
 		w.Open = now.Raised == 0 && w.Compacted <= w.Revision && !written
 	case report != nil && (now.State == machine.Alone || now.State == machine.TookOver):

@@ -53,6 +53,9 @@ type Follower struct {
 	held      heldWrites                     // guarded by holdMu
 	failback  atomic.Pointer[failbackReport] // nil if there is none
 
+	// sourceIsHoldfast is set once the source has answered as Holdfast, to which there is no failback.
+	sourceIsHoldfast atomic.Bool
+
 	stream  *source.Stream                // opened by Copy or by lead, and closed by lead
 	changes atomic.Pointer[source.Stream] // the same for other goroutines, while this member follows
 	link    *source.Link

@@ -70,12 +70,18 @@ type sourceGuard struct {
 
 	// released is set while the cluster at the source's endpoints is not this one's to guard; see mayFence.
 	released atomic.Bool
+	// identified is set once the source has told whether it is Holdfast. A new leader does not know that.
+	identified bool
 }
 
 // check restores a missing fence, and logs an error if the source's keys, users or roles changed after the cut-over.
 func (g *sourceGuard) check(ctx context.Context, r *source.Remote) error {
 	if err := g.keepFence(ctx, r); err != nil || g.released.Load() {
 		return err
+	}
+	if !g.identified {
+		_, err := g.migrationOf(ctx, r)
+		g.identified = err == nil
 	}
 	latest, err := r.Revision(ctx)
 	if err != nil {

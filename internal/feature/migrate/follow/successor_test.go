@@ -39,15 +39,29 @@ func TestOutranks(t *testing.T) {
 	}
 }
 
+func TestIsLaterHistory(t *testing.T) {
+	for _, own := range []*machine.Following{{Final: 10}, {Final: 10, Raised: lostRaise}} {
+		first := own.Final + own.Raised
+		if isLaterHistory(own, 1) || isLaterHistory(own, first+1000) || !isLaterHistory(own, first+lostRaise) {
+			t.Errorf("wrong for a cluster that began at revision %d", first)
+		}
+	}
+}
+
 // The main site is rebuilt with its old id, and takes over from the standby again. The standby neither fences it nor
 // renews its leases.
 func TestBackToTheMainSiteIntegration(t *testing.T) {
-	for name, lost := range map[string]bool{"planned": false, "the standby is lost and returns": true} {
+	for name, c := range map[string]struct{ lost, forgotten bool }{
+		"planned":                         {},
+		"the standby is lost and returns": {lost: true},
+		"it returns after follow end":     {lost: true, forgotten: true},
+	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			cutOver := func(s *servertest.Server, flag string) {
 				t.Helper()
-				if r := servertest.Run(t, "", "follow", "cutover", flag, "--endpoints="+s.Endpoint()); r.Code != 0 {
+				r := servertest.Run(t, "", "follow", "cutover", flag, "--endpoints="+s.Endpoint())
+				if r.Code != 0 || strings.Contains(r.Stdout, "follow return") {
 					t.Fatalf("%+v", r)
 				}
 			}
@@ -55,15 +69,24 @@ func TestBackToTheMainSiteIntegration(t *testing.T) {
 			site := servertest.StartCluster(t, members)[0]
 			standby := servertest.Start(t, "--follow="+site.Endpoint(), "--follow-front=false")
 			cutOver(standby, "--max-hold=30s")
+			r := servertest.Run(t, "", "follow", "return", "--to="+site.Endpoint(), "--endpoints="+standby.Endpoint())
+			if !strings.Contains(r.Stderr, "works only to an etcd") {
+				t.Errorf("%+v", r)
+			}
 			site.Kill()
 			if err := os.RemoveAll(site.DataDir()); err != nil {
 				t.Fatal(err)
 			}
 			site.SetFlags(append(members[0].Flags, "--follow="+standby.Endpoint(), "--follow-front=false")...)
 			site.Restart()
-			if lost {
+			if c.lost {
 				standby.Kill()
 				cutOver(site, "--source-is-lost")
+				if c.forgotten {
+					if r := servertest.Run(t, "", "follow", "end", "--endpoints="+site.Endpoint()); r.Code != 0 {
+						t.Fatalf("%+v", r)
+					}
+				}
 				site.Stop() // so the standby's guard is already waiting when the site answers again
 				standby.Restart()
 				site.Restart()
@@ -82,6 +105,9 @@ func TestBackToTheMainSiteIntegration(t *testing.T) {
 				r, err := client.Get(servertest.Within(t), "lock")
 				return err == nil && r.Count == 0
 			})
+			if c.forgotten {
+				return // nobody guards the standby
+			}
 			servertest.WaitFor(t, "the standby's fence", func() bool {
 				r := servertest.Run(t, "", "alarm", "list", "--endpoints="+standby.Endpoint())
 				return strings.Contains(r.Stdout, "CORRUPT")
