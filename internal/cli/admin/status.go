@@ -89,9 +89,21 @@ func statusScreen(cmd *cobra.Command, s *doctor.Summary) string {
 		named.Verdict.Sentence = strings.TrimSpace(s.Findings[0].Sentence + " " + s.Verdict.Sentence)
 		s = &named
 	}
+	room := shownIncidents + 1
+	for room > 0 && strings.Count(statusBody(s, room, terminal.Screen{}), "\n") > maxBodyLines {
+		room--
+	}
+	return verdictLines(cmd, s.Verdict) + statusBody(s, room, terminal.ScreenOf(cmd, cmd.OutOrStdout()))
+}
+
+// maxBodyLines is how many lines fit below the two of the verdict, before wrapping. Only incidents give way to that
+// limit, because "events" has them too.
+const maxBodyLines = 26
+
+// statusBody returns what follows the verdict, with at most incidentRoom lines of incidents.
+func statusBody(s *doctor.Summary, incidentRoom int, screen terminal.Screen) string {
 	var b strings.Builder
-	v, screen := s.Verdict, terminal.ScreenOf(cmd, cmd.OutOrStdout())
-	b.WriteString(verdictLines(cmd, v))
+	v := s.Verdict
 	if len(s.Members) > 0 {
 		b.WriteString("\n")
 		writeMembers(&b, s)
@@ -108,7 +120,7 @@ func statusScreen(cmd *cobra.Command, s *doctor.Summary) string {
 			b.WriteString(wrap("- ", line, screen))
 		}
 	}
-	b.WriteString(incidentLines(s.Incidents, screen))
+	b.WriteString(incidentLines(s.Incidents, incidentRoom, screen))
 	if v.Health.ExitCode() > 1 { // worse than warnings
 		b.WriteString("\nWhat to do:\n")
 		for i, step := range v.Steps {
@@ -124,15 +136,18 @@ func statusScreen(cmd *cobra.Command, s *doctor.Summary) string {
 // shownIncidents is how many incidents the screen lists.
 const shownIncidents = 5
 
-// incidentLines returns the newest incidents under a heading, and the kinds of the others. It returns "" if there
-// are none.
-func incidentLines(incidents []doctor.Incident, screen terminal.Screen) string {
-	if len(incidents) == 0 {
+// incidentLines returns the newest incidents under a heading, and the kinds of the others. room limits the lines
+// below the heading. It returns "" if there are none.
+func incidentLines(incidents []doctor.Incident, room int, screen terminal.Screen) string {
+	if len(incidents) == 0 || room == 0 {
 		return ""
 	}
 	text := "\nLatest incidents, one of each kind (\"holdfast events\" shows all):\n"
 	var earlier []string
-	for ; len(incidents) > shownIncidents; incidents = incidents[1:] {
+	if len(incidents) > room {
+		room-- // for the line with the earlier ones
+	}
+	for ; len(incidents) > min(room, shownIncidents); incidents = incidents[1:] {
 		earlier = append(earlier, shell.Text(incidents[0].Kind))
 	}
 	if len(earlier) > 0 {
@@ -168,6 +183,9 @@ func writeMembers(out io.Writer, s *doctor.Summary) {
 		lag, store, disk := "-", "-", "-"
 		if m.Revision != "" {
 			lag, store = fmt.Sprint(m.Behind), shell.Size(m.Bytes)
+		}
+		if s.Verdict.Finding == "foreign-peer" || s.Verdict.Finding == "cluster-mismatch" {
+			lag = "-" // the indexes of two clusters cannot be compared
 		}
 		if m.DiskBytes > 0 {
 			disk = fmt.Sprintf("%s (%.0f%%)", shell.Size(int64(m.FreeBytes)), 100*m.FreeBytes/m.DiskBytes)

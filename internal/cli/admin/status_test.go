@@ -31,8 +31,23 @@ func TestStatusNamesEarlierIncidents(t *testing.T) {
 	for _, kind := range []string{"crashed", "deletions", "slow", "errors", "paused", "expiries", "refused"} {
 		incidents = append(incidents, doctor.Incident{Kind: kind, Text: "sentence"})
 	}
-	got := incidentLines(incidents, terminal.Screen{})
+	got := incidentLines(incidents, shownIncidents+1, terminal.Screen{})
 	if !strings.Contains(got, "earlier   crashed, deletions\n") || strings.Count(got, "sentence") != shownIncidents {
 		t.Errorf("the lines are:%s", got)
+	}
+}
+
+// A busy machine has more incidents. They must not push the verdict of a lost majority off the screen.
+func TestStatusFitsOneScreen(t *testing.T) {
+	cmd := new(cobra.Command)
+	cmd.SetOut(new(strings.Builder))
+	var s doctor.Summary
+	s.Verdict = doctor.Verdict{Health: doctor.Unavailable, Source: "m1", Steps: make([]doctor.Step, 5), Next: "status"}
+	s.Members, s.Facts = make([]doctor.Member, 3), make([]doctor.Fact, 5)
+	for range 8 {
+		s.Incidents = append(s.Incidents, doctor.Incident{Kind: "slow", Text: "sentence"})
+		if got := statusScreen(cmd, &s); strings.Count(got, "\n") > 28 || !strings.Contains(got, "sentence") {
+			t.Fatalf("the screen is:\n%s", got)
+		}
 	}
 }
