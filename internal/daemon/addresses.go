@@ -33,6 +33,8 @@ const (
 	addressInterval = 500 * time.Millisecond
 	// recordURLsTimeout limits one such attempt.
 	recordURLsTimeout = 30 * time.Second
+	// missingInterval is the least time between two warnings about members that were not found.
+	missingInterval = 5 * time.Second
 	// defaultPeerURL is the default of --initial-advertise-peer-urls, which may be left out after the first start.
 	defaultPeerURL = "http://localhost:2380"
 	// interimSuffix makes a peer URL differ from all others. It is a fragment, so the URL leads to the same port.
@@ -66,10 +68,14 @@ func (m *Member) outdatedPeerURLs() []string {
 	return recorded
 }
 
-// startAddressChange starts the work of --new-addresses. Without that flag it warns a member that has moved.
+// startAddressChange starts the work of --new-addresses. Without that flag it warns a member that has moved, and
+// finishes a change that was begun with the flag.
 func (m *Member) startAddressChange() error {
 	if !m.config.NewAddresses {
 		m.warnOfNewAddress()
+		if m.outdatedPeerURLs() != nil {
+			m.tasks.start(m.finishAddressChange)
+		}
 		return nil
 	}
 	if m.configuredPeerURLs() == nil {
@@ -99,7 +105,8 @@ func (m *Member) warnOfNewAddress() {
 func (m *Member) findMovedMembers(ctx context.Context) {
 	s := wiring.SettingsOf(&m.config, m.config.InitialCluster, m.place.url)
 	var moved map[ident.MemberID][]string
-	var reported []string
+	var reported string
+	var reportedAt time.Time
 	unreachable := func(one member.Member) bool {
 		_, active := m.transport.Active(one.ID)
 		return !active && one.ID != m.node.MemberID()
@@ -109,8 +116,10 @@ func (m *Member) findMovedMembers(ctx context.Context) {
 			s.Peers, _ = m.place.list.URLs() // the last good list will do
 		}
 		var found map[ident.MemberID][]string
+		var failures string
 		if slices.ContainsFunc(m.node.Replica.Machine().Members(), unreachable) {
-			found = survey.Locate(ctx, m.surveyClient(), survey.StatusOf(m.node, m.transport.Met).Identity, s)
+			own := survey.StatusOf(m.node, m.transport.Met).Identity
+			found, failures = survey.Locate(ctx, m.surveyClient(), own, s)
 		}
 		next := map[ident.MemberID][]string{}
 		var missing []string
@@ -125,14 +134,39 @@ func (m *Member) findMovedMembers(ctx context.Context) {
 				next[one.ID] = urls
 			}
 		}
-		if missing != nil && !slices.Equal(missing, reported) && ctx.Err() == nil {
+		report := fmt.Sprint(missing, failures)
+		if missing != nil && report != reported && time.Since(reportedAt) >= missingInterval && ctx.Err() == nil {
+			reported, reportedAt = report, time.Now()
 			m.logger.Warn("--new-addresses: some members were not found yet; they must run, be in --peers or "+
 				"--initial-cluster, and have certificates for their new addresses",
-				zap.Strings("members", missing), zap.Strings("searched", s.Peers))
+				zap.Strings("members", missing), zap.Strings("searched", s.Peers), zap.String("errors", failures))
 		}
-		moved, reported = next, missing
+		moved = next
 		m.node.Peers.Redirect(moved)
 	})
+}
+
+// interimPeerURLs returns what the cluster records for this member while another one is recorded at its address.
+func (m *Member) interimPeerURLs() []string {
+	urls := m.configuredPeerURLs()
+	for i := range urls {
+		urls[i] += interimSuffix
+	}
+	return urls
+}
+
+// finishAddressChange records this member's peer URLs if the cluster has its interim ones. That needs no flag, because
+// the cluster already connects to this address. It first waits for a quorum, because the store may be behind.
+func (m *Member) finishAddressChange(ctx context.Context) {
+	for node.Sleep(ctx, node.SystemClock(), addressInterval) == nil {
+		if m.node.Status().Leader == 0 || m.node.ReadIndex(ctx) != nil {
+			continue
+		}
+		if slices.Equal(m.outdatedPeerURLs(), m.interimPeerURLs()) {
+			m.recordPeerURLs(ctx)
+		}
+		return
+	}
 }
 
 // recordPeerURLs makes the cluster record the peer URLs in this member's settings. It tries until ctx ends.
@@ -164,9 +198,7 @@ func (m *Member) recordPeerURLsOnce(ctx context.Context) error {
 		return m.proposeUpdate(ctx, update)
 	}
 	// Machines that have exchanged their addresses would wait for each other. So this member gives up its old URLs.
-	for i := range update.PeerURLs {
-		update.PeerURLs[i] += interimSuffix
-	}
+	update.PeerURLs = m.interimPeerURLs()
 	if !slices.Equal(recorded, update.PeerURLs) {
 		err = m.proposeUpdate(ctx, update)
 	}

@@ -109,6 +109,32 @@ func TestNewAddresses(t *testing.T) {
 	}
 }
 
+// A member takes the address of a dead one. The verdict names the dead id, and the change ends without the flag.
+func TestNewAddressOfDeadMember(t *testing.T) {
+	membertest.Virtual(t, func(t *testing.T) {
+		c := &listedCluster{Cluster: membertest.StartCluster(t, 3)}
+		stays, moves, dead := c.Members[0], c.Members[1], c.Members[2]
+		id := dead.ID()
+		c.end(c.Members...)
+		moves.Host, moves.PeerAddress, moves.ClientAddress = dead.Host, dead.PeerAddress, dead.ClientAddress
+		c.Members = c.Members[:2]
+		launchAt(c.Cluster, c.Members, "--new-addresses")
+		c.serve(c.Members...)
+		time.Sleep(refusalsTime)
+		c.verdictSays(stays, fmt.Sprintf("member remove %x", id))
+		moves.PowerCut()
+		stays.Stop()
+		launchAt(c.Cluster, c.Members)
+		c.serve(c.Members...)
+		client := c.Client(stays)
+		c.Eventually("remove the dead member", func(ctx context.Context) error {
+			_, err := client.MemberRemove(ctx, id)
+			return err
+		})
+		awaitAddresses(c.Cluster)
+	})
+}
+
 // Each mistake around a new address is named, and no copy of a running member takes its place.
 func TestNewAddressMistakes(t *testing.T) {
 	membertest.Virtual(t, func(t *testing.T) {

@@ -32,6 +32,9 @@ func (m *Member) reportMetrics(r metric.Report) {
 		r.Gauge("holdfast_peer_urls_unrecorded", "1 if the cluster lists this member at other peer URLs than these.",
 			1, "urls", strings.Join(m.configuredPeerURLs(), ","))
 	}
+	if m.core.Restored() {
+		r.Gauge("holdfast_restored", "1 if a restore or an import has made this member's data directory.", 1)
+	}
 	foreign := func(to string, is bool) {
 		r.Gauge("holdfast_peer_foreign", "1 for a member id or a listed peer URL at which a member of another cluster answers, else 0.", metric.Bool(is), "To", to)
 	}
@@ -44,6 +47,10 @@ func (m *Member) reportMetrics(r metric.Report) {
 			r.Gauge("holdfast_peer_detour", "1 for a peer that does not answer at its peer URLs and is reached over connections that it opens, else 0.",
 				metric.Bool(m.transport.UsesReverseConns(peer.ID)), "To", peer.ID.String())
 			foreign(peer.ID.String(), m.transport.IsForeign(peer.ID))
+		}
+		if urls := m.node.Peers.Redirected(peer.ID); urls != nil {
+			r.Gauge("holdfast_peer_moved", "1 for a peer that --new-addresses has found at these unrecorded URLs.",
+				1, "To", peer.ID.String(), "urls", strings.Join(urls, ","))
 		}
 		if offset, _, ok := m.transport.ClockOffset(peer.ID); ok {
 			r.Gauge("holdfast_peer_clock_offset_seconds", "How far the wall clock of a peer is ahead of this member's.",

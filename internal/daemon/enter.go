@@ -118,7 +118,7 @@ func (m *Member) watchForOtherClusters(ctx context.Context) {
 			s.Peers, _ = m.place.list.URLs() // the last good list will do
 		}
 		urls := survey.OtherClusters(ctx, m.surveyClient(), survey.StatusOf(m.node, m.transport.Met), s)
-		urls = append(urls, m.rivals.urls(m.transport.IsForeign)...)
+		urls = append(urls, m.rivals.urls(m.omitsRival)...)
 		slices.Sort(urls)
 		urls = slices.Compact(urls)
 		if before, _ := m.otherClusters.Swap(urls).([]string); len(urls) > len(before) {

@@ -32,7 +32,8 @@ func (m *Member) newTransport(id wiring.Identity) (node.Transport, error) {
 		Identity: id.Identity,
 		URLs:     config.URLStrings(m.config.InitialAdvertisePeerURLs),
 		Hello: transport.Hello{MachineMin: machine.Oldest(), MachineMax: cmp.Or(m.env.MachineMax, machine.Latest()), Version: server.Version, Existing: !id.New,
-			Priority: int8(m.config.LeaderPriority), Reports: true, Restored: id.Restored},
+			Priority: int8(m.config.LeaderPriority), Reports: true,
+			Restored: id.Restored, BeganEmpty: id.New && !id.Restored},
 		MustYield: m.mustYield,
 		ClientTLS: m.certs.peerClientTLS(),
 		Secured:   m.certs.peer.Track,
@@ -94,7 +95,7 @@ func (m *Member) servePeerHTTP(_ context.Context, path string) (status int, body
 		// Tell the others that --force-new-cluster is under way here.
 		forces := m.config.ForceNewCluster && !m.node.Status().HadLeader
 		s := survey.StatusOf(m.node, m.transport.Met)
-		s.URL, s.Forces = m.place.url, forces
+		s.URL, s.Forces, s.Restored = m.place.url, forces, m.core.Restored()
 		answer = s
 	default:
 		return 0, nil

@@ -85,6 +85,41 @@ func TestStaleMemberBesideRestoredMajority(t *testing.T) {
 	})
 }
 
+// With etcd's flags, empty members get the ids of a restored one's peers. Whoever starts first, the restored keys stay.
+func TestEmptyMembersBesideRestored(t *testing.T) {
+	membertest.Virtual(t, func(t *testing.T) {
+		c, a, b, third := newRestorable(t)
+		c.wipe(c.Members...)
+		for i, m := range c.Members {
+			c.Configure(m, membertest.InitialCluster(c.Members...), "--data-dir="+m.Config.DataDir, "--unsafe-no-fsync")
+			c.options.Members[i].PeerURLs[0].Scheme = "http"
+		}
+		c.options.Token = a.Config.InitialClusterToken
+		c.restore(a)
+		c.Start(b, third)
+		c.end(b, third) // they must remember how they began
+		c.Start(b, third)
+		c.Start(a)
+		time.Sleep(refusalsTime)
+		c.must(a.Err())
+		if a.Node().Status().HadLeader {
+			t.Fatal("the restored member follows an empty one")
+		}
+		c.verdictSays(a, "restore all")
+
+		c.wipe(b, third)
+		c.refused(b, "restore all members")
+		c.restore(b)
+		c.Start(b)
+		c.refused(third, "restore all members")
+		third.Config.InitialClusterState = "existing"
+		c.Start(third)
+		for _, m := range c.Members {
+			c.MustRead(c.Client(m), "greeting", "hello")
+		}
+	})
+}
+
 func TestRestoreAndOldMembers(t *testing.T) {
 	for name, test := range map[string]func(c *restorable, a, b, third *membertest.Member){
 		"one beside a live majority":      oneRestoredBesideMajority,

@@ -3,6 +3,7 @@ package daemon
 import (
 	"context"
 	"maps"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -12,6 +13,7 @@ import (
 
 	"holdfast/internal/cluster/survey"
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/state/member"
 )
 
 // rivalLifetime is how long a rival is reported after its last refusal. It connects every few seconds while it runs.
@@ -63,13 +65,22 @@ func (r *rivals) awaitVerdict(ctx context.Context) bool {
 	return r.outvoted.Load()
 }
 
-// urls returns the peer URLs of the recent rivals, except those that are reported by their ids.
-func (r *rivals) urls(reported func(ident.MemberID) bool) (urls []string) {
+// omitsRival reports whether a rival is reported by its id already, or a member of this cluster now runs in its place.
+func (m *Member) omitsRival(rival rivalAt) bool {
+	replaces := func(one member.Member) bool {
+		_, active := m.transport.Active(one.ID)
+		return active && slices.Contains(one.PeerURLs, rival.url)
+	}
+	return m.transport.IsForeign(rival.id) || slices.ContainsFunc(m.node.Replica.Machine().Members(), replaces)
+}
+
+// urls returns the peer URLs of the recent rivals, except those to omit.
+func (r *rivals) urls(omit func(rivalAt) bool) (urls []string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	maps.DeleteFunc(r.seen, func(_ rivalAt, at time.Time) bool { return time.Since(at) > rivalLifetime })
 	for rival := range r.seen {
-		if !reported(rival.id) {
+		if !omit(rival) {
 			urls = append(urls, rival.url)
 		}
 	}

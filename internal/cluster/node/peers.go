@@ -45,6 +45,13 @@ func (p *Peers) Redirect(urls map[ident.MemberID][]string) {
 	}
 }
 
+// Redirected returns the URLs that Redirect has set for a member, or nil.
+func (p *Peers) Redirected(id ident.MemberID) []string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.mu.redirected[id]
+}
+
 // setPeers passes members to the transport. The caller holds mu.
 func (p *Peers) setPeers(members []member.Member) {
 	var list []transport.Peer

@@ -149,9 +149,13 @@ func bootstrap(d Directory, s Settings, answers, withData []Answer) Verdict {
 		}
 		return v
 	}
-	switch {
+	switch restored := filter(withData, func(a Answer) bool { return a.Restored }); {
 	case s.Existing:
 		return join(answers, withData)
+	case len(restored) > 0:
+		return say(Refuse, "the member at %s was restored, but %s is empty, so this member would begin without the "+
+			"restored keys: restore all members from the same snapshot, or correct --data-dir",
+			restored[0].From, d.Path)
 	case overlap(d.Witnesses, s.Peers) && len(from(withData, d.Witnesses)) == 0:
 		return say(Refuse, "at an earlier start, the member at %s said that this member has run before with other data, and now it does not answer. A new cluster would "+
 			"serve an empty store, so none is created. If all members were emptied on purpose, start that member first, or remove %s/%s", d.Witnesses[0], d.Path, datadir.WitnessName)

@@ -7,14 +7,18 @@ import (
 )
 
 // Locate returns at which of the peer URLs in the settings each other member of this one's cluster runs. own is the
-// identity of this member. A member that answers at several URLs is returned with all of them.
-func Locate(ctx context.Context, network Network, own Identity, s Settings) map[ident.MemberID][]string {
-	found := map[ident.MemberID][]string{}
-	for _, a := range Ask(ctx, network, Directory{Identity: own}, Settings{URLs: s.URLs, Peers: s.Peers}) {
+// identity of this member. A member that answers at several URLs is returned with all of them. failures says
+// why URLs have not answered.
+func Locate(ctx context.Context, network Network, own Identity, s Settings) (
+	found map[ident.MemberID][]string, failures string,
+) {
+	found = map[ident.MemberID][]string{}
+	answers := Ask(ctx, network, Directory{Identity: own}, Settings{URLs: s.URLs, Peers: s.Peers})
+	for _, a := range answers {
 		isPeer := a.Err == nil && a.Member != 0 && a.Member != own.Member
 		if id := ident.MemberID(a.Member); isPeer && together(own, a.Identity) {
 			found[id] = append(found[id], a.From)
 		}
 	}
-	return found
+	return found, describe(filter(answers, func(a Answer) bool { return a.Err != nil }))
 }

@@ -78,6 +78,8 @@ type Status struct {
 	Attempt ID `json:"attempt,omitempty"`
 	// Forces is set while a member starts with --force-new-cluster. Until it has had a leader, it may still name its old peers.
 	Forces bool `json:"forces,omitempty"`
+	// Restored is set by a running member whose directory a restore has made. Releases up to 0.5.0 never set it.
+	Restored bool `json:"restored,omitempty"`
 
 	Members []Member `json:"-"` // from GET /members, which all releases have
 	Etcd    bool     `json:"-"`

@@ -127,7 +127,8 @@ func (t *Transport) refuse(conn net.Conn, h hello, why error) {
 	t.settle(why, h.urls)
 }
 
-// compareIncarnations refuses a hello if either side knows the other by a different incarnation.
+// compareIncarnations refuses a hello if either side knows the other by a different incarnation, or if this is
+// the first contact of two directories that began with different states.
 func (t *Transport) compareIncarnations(h hello) (status, error) {
 	if incarnationsDiffer(t.incarnations.of(h.from), h.incarnation) {
 		return statusDataLost, errors.New("it has another data directory than before: it has lost its data or was " +
@@ -135,6 +136,9 @@ func (t *Transport) compareIncarnations(h hello) (status, error) {
 	}
 	if incarnationsDiffer(h.known, t.config.Identity.Incarnation) {
 		return statusDataLost, t.dispute(h.from, h.incarnation, fmt.Errorf("member %v says: %w", h.from, ErrDataLost))
+	}
+	if t.Met(h.from) == 0 && firstStatesDiffer(t.config.Hello, h.versions) {
+		return statusWrongCluster, &firstStateError{h.from, h.versions.Restored}
 	}
 	return statusAccepted, nil
 }

@@ -31,6 +31,7 @@
 //	    of those connections, and is made once until the peer is reached again.
 //	P10 A restored member is told to stop by a peer with data from before the restore only if
 //	    Config.MustYield agrees. It does not record the incarnation of a peer that refuses it.
+//	    It and a member that has bootstrapped empty refuse each other, and neither stops.
 //
 // This member opens one connection of each class to a peer. The peer's messages arrive on connections that the peer
 // opens. On each connection, messages flow in one direction, and answers to probes, calls and snapshots in the other:

@@ -53,6 +53,7 @@ const (
 	helloPriority // a byte with Hello.Priority follows the flags; also a flag of a helloReply
 	helloReports  // Hello.Reports; also a flag of a helloReply
 	helloRestored // Hello.Restored; also a flag of a helloReply
+	helloEmpty    // Hello.BeganEmpty; also a flag of a helloReply
 )
 
 // status is the answer to a hello.
@@ -111,7 +112,7 @@ func (h hello) encode() []byte {
 // flags returns the flags that a hello and its answer have in common.
 func (h Hello) flags() byte {
 	return flagIf(h.Existing, helloExisting) | flagIf(h.Priority != 0, helloPriority) |
-		flagIf(h.Reports, helloReports) | flagIf(h.Restored, helloRestored)
+		flagIf(h.Reports, helloReports) | flagIf(h.Restored, helloRestored) | flagIf(h.BeganEmpty, helloEmpty)
 }
 
 // appendFlags appends the flags of h together with others, and the fields that they announce.
@@ -127,7 +128,7 @@ func (h Hello) appendFlags(b []byte, others byte) []byte {
 func (h *Hello) readFlags(d *codec.Reader) byte {
 	flags := d.Byte()
 	h.Existing, h.Reports = flags&helloExisting != 0, flags&helloReports != 0
-	h.Restored = flags&helloRestored != 0
+	h.Restored, h.BeganEmpty = flags&helloRestored != 0, flags&helloEmpty != 0
 	if flags&helloPriority != 0 {
 		h.Priority = int8(d.Byte())
 	}
@@ -288,6 +289,8 @@ func (h hello) rejectionError(w helloReply, url string) error {
 		return fmt.Errorf("at %s is %w", url, peerDataLost(w.member))
 	case w.status == statusRemoved:
 		return fmt.Errorf("member %v at %s says: %w (member %v of cluster %v)", w.member, url, ErrRemoved, h.from, h.cluster)
+	case w.status == statusWrongCluster && w.cluster == h.cluster && firstStatesDiffer(h.versions, w.versions):
+		return &firstStateError{w.member, w.versions.Restored}
 	case w.status == statusWrongCluster || w.cluster != h.cluster:
 		return fmt.Errorf("%w: at %s is member %v of cluster %v, while this is member %v of cluster %v; check the peer URLs, "+
 			"and that no data directory of another cluster is in use", ErrWrongCluster, url, w.member, w.cluster, h.from, h.cluster)

@@ -102,6 +102,9 @@ type Hello struct {
 	Reports bool
 	// Restored means that a restore has made the member's data directory. Releases up to 0.5.0 never set it.
 	Restored bool
+	// BeganEmpty means that the member has bootstrapped with an empty store, and had not seen all members when it
+	// started. One that has joined does not set it, because the leader sends its first state. Nor do releases to 0.5.0.
+	BeganEmpty bool
 	// Version is the version of the member's build, for logs. At most 64 bytes are sent.
 	Version string
 }

@@ -42,6 +42,29 @@ func (e *restoredPeerError) Error() string {
 // Unwrap includes ErrPeerDataLost, so that the peer is told. It has to stop if this member has a quorum.
 func (e *restoredPeerError) Unwrap() []error { return []error{ErrOtherFounding, ErrPeerDataLost} }
 
+// firstStatesDiffer reports whether one member was restored and the other has bootstrapped empty. Raft cannot see that,
+// because the first state is not in the log. They would apply the same entries to different stores.
+func firstStatesDiffer(a, b Hello) bool {
+	return a.Restored && b.BeganEmpty || a.BeganEmpty && b.Restored
+}
+
+// firstStateError is the refusal for firstStatesDiffer. It stops nobody, and neither side records the other. So the
+// restored data stays as it is, and the empty member is accepted after its own restore.
+type firstStateError struct {
+	peer         ident.MemberID
+	peerRestored bool
+}
+
+func (e *firstStateError) Error() string {
+	const advice = "if the restore was intended, restore all members from the same snapshot"
+	if e.peerRestored {
+		return fmt.Sprintf("member %v was restored, but this member began empty: %s", e.peer, advice)
+	}
+	return fmt.Sprintf("this member was restored, but member %v began empty: %s", e.peer, advice)
+}
+
+func (e *firstStateError) Unwrap() error { return ErrOtherFounding }
+
 // dispute returns a disputeError if this member was restored and a peer's refusal would stop it. It returns any other
 // refusal unchanged. A removal is not disputed if the two directories have met, because they share their history.
 func (t *Transport) dispute(peer ident.MemberID, incarnation uint64, refusal error) error {

@@ -14,6 +14,9 @@ import (
 	"holdfast/internal/state/member"
 )
 
+// Restored reports whether a restore or an import has made the data directory.
+func (m *Member) Restored() bool { return m.marks.Restored }
+
 // beginsWithData reports whether the cluster has revisions although none of its members has ever run. A member that has
 // just joined has not run either, but its store has the names of the others.
 func (m *Member) beginsWithData() bool {

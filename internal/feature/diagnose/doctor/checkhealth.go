@@ -51,9 +51,28 @@ func (f *facts) checkForeignPeers(r *findingList, members []*endpointState) bool
 		}
 	}
 	if slices.Sort(most); most != nil {
-		r.add("foreign-peer", "name", name, "others", enumerate(most))
+		advice, restored := adviceTwoClusters, f.restoredSide(members)
+		if restored != nil {
+			advice = adviceRestoreAll + advice
+		}
+		r.addAdvised("foreign-peer", advice, "name", name, "others", enumerate(most), "restored", enumerate(restored))
 	}
 	return most != nil
+}
+
+// restoredSide returns the sorted names of the restored members, or nil if both of two clusters have some.
+func (f *facts) restoredSide(members []*endpointState) (names []string) {
+	restored := slices.DeleteFunc(slices.Clone(members), func(m *endpointState) bool {
+		return !m.metrics.on("holdfast_restored")
+	})
+	for _, m := range restored {
+		if slices.ContainsFunc(restored, func(other *endpointState) bool { return m.findsForeign(other.id) }) {
+			return nil
+		}
+		names = append(names, f.nameAt(m))
+	}
+	slices.Sort(names)
+	return names
 }
 
 // checkHealth reports members that have stalled, and cut links between members that run. A link counts only if both

@@ -42,7 +42,7 @@ func (f *facts) checkPeerLists(r *findingList, members []*endpointState) {
 	if len(known) == 0 || len(known[0].details.Peers) == 0 {
 		return
 	}
-	if r.find("member-moved") != nil || r.find("peer-url-outdated") != nil {
+	if r.find("member-moved") != nil || r.find("peer-url-outdated") != nil || r.find("address-taken") != nil {
 		return // the list is ahead of the membership, and nobody is to be removed or added
 	}
 	list := known[0].details.Peers

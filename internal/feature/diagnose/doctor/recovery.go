@@ -48,6 +48,14 @@ const (
 		"If it was taken out by mistake, list it again and start it. " +
 		"If it only has a new address, add that to --endpoints, and check again."
 
+	adviceTwoClusters = "Find out which side has the right data; it need not be the majority. Stop the members of " +
+		"the other side, and start them with their right data directories, as on a volume that was not mounted. " +
+		"If these are lost, move the wrong ones away, and treat the disks as lost. " +
+		"Then check again: \"holdfast status\"."
+	adviceRestoreAll = "The data of {restored} began with a restore. If you are restoring the cluster to that data, " +
+		"stop the members of the other side, move their data away, and restore all of them from the same snapshot. " +
+		"Otherwise take the next step.\n"
+
 	adviceRepair = "Run \"holdfast member repair --endpoints={endpoint}\"; the member fetches its data again from the others and clears the alarm."
 	// A member in quarantine cannot check a password.
 	adviceRepairThrough = "Run \"holdfast member repair {name} --endpoints={other}\"; the member fetches its data again from the others and clears the alarm."

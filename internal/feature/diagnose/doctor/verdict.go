@@ -47,7 +47,8 @@ type Step struct {
 
 // urgent lists the findings to act on before all others, in that order. A quorum comes first, because the other remedies need one.
 var urgent = []string{"no-endpoint-answers", "foreign-peer", "cluster-mismatch", "no-quorum", "source-silent", "alarm-corrupt", "quarantined",
-	"fenced", "alarm-no-space", "member-disk-full", "member-stalled", "member-moved", "member-silent", "link-cut"}
+	"fenced", "alarm-no-space", "member-disk-full", "member-stalled", "address-taken", "member-moved",
+	"member-silent", "link-cut"}
 
 // judge condenses the sorted findings into the verdict: the cluster's health, one sentence, and the steps for the finding to act
 // on first. That is the first one that occurs in a list of priorities, which depends on whether there is a leader and whether any
