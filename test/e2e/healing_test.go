@@ -115,6 +115,7 @@ func (h *healing) votes(n int) map[string]uint64 {
 			if err != nil {
 				return err
 			}
+			clear(ids) // an earlier attempt may have seen a member before it had published its name
 			var voters []string
 			for _, m := range list.Members {
 				if ids[m.Name] = m.ID; !m.IsLearner {
