@@ -15,8 +15,8 @@ import (
 // leader keeps the lease alive, and sessions get interim responses.
 
 const (
-	// assureDelay is how long a keep-alive waits before the leader is first asked. A session of 5 s has 3 s left when
-	// it sends one.
+	// assureDelay is how long a keep-alive waits before the leader is first asked. A session of 5 s has over 2.5 s
+	// left when one is proposed.
 	assureDelay = time.Second
 	// assureTick is how often the delayed keep-alives are checked.
 	assureTick = 100 * time.Millisecond

@@ -56,6 +56,7 @@ type Renewer struct {
 
 	mu struct {
 		sync.Mutex
+		gathering gathering
 		queued    []request
 		proposing bool                 // proposeQueued is running
 		decided   []*batch             // batches whose results the streams have not got yet
@@ -120,10 +121,12 @@ func (r *Renewer) add(requests ...request) {
 	r.enqueue(requests)
 }
 
-// enqueue queues requests that already count as waiting.
+// enqueue queues requests that already count as waiting. Those that have gathered share their command. They go
+// first, so that the responses of a stream keep their order.
 func (r *Renewer) enqueue(requests []request) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	r.mu.queued = append(r.mu.queued, r.mu.gathering.take()...)
 	r.mu.queued = append(r.mu.queued, requests...)
 	if !r.mu.proposing {
 		r.mu.proposing = true

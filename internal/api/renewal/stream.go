@@ -22,6 +22,7 @@ type Stream struct {
 		responses  []Response // for the next call of Take
 		interim    int        // how many of them are interim responses
 		endErr     error      // the error that ends the stream; nil if there is none
+		used       bool       // it has had a request
 		readDone   bool       // no more requests are read
 	}
 }
@@ -53,6 +54,9 @@ func (s *Stream) Renew(id ident.LeaseID) {
 	s.mu.Lock()
 	s.mu.unanswered++
 	alone := s.mu.unanswered == 1 // with earlier requests open, this one must wait for their responses
+	// KeepAliveOnce can look like a session, but its caller waits. It sends only one request on a stream.
+	mayGather := s.session && s.mu.used
+	s.mu.used = true
 	s.mu.Unlock()
 	// npm's etcd3 keeps its process alive for a TTL if a later write overtakes the response to its first keep-alive.
 	// If other members could have ended the lease meanwhile, the renewal has to go through the log.
@@ -64,7 +68,11 @@ func (s *Stream) Renew(id ident.LeaseID) {
 			return
 		}
 	}
-	s.r.add(request{holder: holder{id, s}})
+	if q := (request{holder: holder{id, s}}); mayGather {
+		s.r.gather(q)
+	} else {
+		s.r.add(q)
+	}
 }
 
 // Full reports whether the server should stop reading requests. A session may have thousands of leases, and only those
