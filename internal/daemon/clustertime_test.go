@@ -15,12 +15,13 @@ func clusterTime(m *membertest.Member) time.Duration {
 	return time.Duration(elapsed)
 }
 
-// unloggedTime returns by how much a crash of the leader would lengthen leases.
+// unloggedTime returns by how much a crash of all members would lengthen leases.
 func unloggedTime(leader *membertest.Member) time.Duration {
 	return clusterTime(leader) - time.Duration(leader.Node().Applied().Elapsed)
 }
 
-// An idle leader logs the time about once in 1 % of the shortest TTL, and every member knows the time in between.
+// An idle leader logs the time about once in half the TTL of a lease, or 1 % of that of a token. Every member
+// knows the time in between.
 func TestIdleClusterTime(t *testing.T) {
 	membertest.Virtual(t, func(t *testing.T) {
 		c := membertest.StartCluster(t, 3, "--heartbeat-interval=100", "--election-timeout=1000", "--auth-token-ttl=200", "--bcrypt-cost=4")
@@ -29,7 +30,7 @@ func TestIdleClusterTime(t *testing.T) {
 		expect := func(with string, limit time.Duration) {
 			time.Sleep(time.Second)
 			var most time.Duration
-			for began := time.Now(); time.Since(began) < 4*limit; time.Sleep(30 * time.Millisecond) {
+			for began := time.Now(); time.Since(began) < limit*3/2; time.Sleep(30 * time.Millisecond) {
 				most = max(most, unloggedTime(leader))
 				for _, m := range running {
 					if behind := clusterTime(leader) - clusterTime(m); behind < 0 || behind > 500*time.Millisecond {
@@ -42,9 +43,10 @@ func TestIdleClusterTime(t *testing.T) {
 			}
 		}
 		must(client.Grant(t.Context(), 400))
-		expect("a long lease", 4*time.Second)
-		must(client.Grant(t.Context(), 4))
-		expect("a short lease", 500*time.Millisecond)
+		time.Sleep(10 * time.Second) // the intervals of a new leader are shorter
+		must(client.Grant(t.Context(), 8))
+		expect("a lease", 4*time.Second)
+		time.Sleep(time.Second)
 		must(client.UserAdd(t.Context(), "root", "secret"))
 		must(client.UserGrantRole(t.Context(), "root", "root"))
 		must(client.AuthEnable(t.Context()))

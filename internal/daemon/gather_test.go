@@ -24,6 +24,7 @@ func TestSessionsShareSyncs(t *testing.T) {
 			sessions.Go(func() { holdSession(ctx, t, client) })
 			time.Sleep(33 * time.Millisecond)
 		}
+		time.Sleep(time.Second) // the first keep-alive of each session does not wait
 		before := m.Node().Status().Index
 		time.Sleep(10 * time.Second)
 		if entries := m.Node().Status().Index - before; entries > 55 {

@@ -288,13 +288,18 @@ func TestLeaseOverRestarts(t *testing.T) {
 		}
 		return r.TTL
 	}
-	for i, end := range []func(){s.Kill, s.Stop, s.Kill, s.Kill, s.Stop, s.Kill} {
+	for i, kill := range []bool{false, true, false, false, true, true} {
 		before := int64(7 - i)
 		waitFor(t, "another second of the lease to pass", func() bool { return left() <= before })
-		end()
+		most := before + 1 // a stop may add half a second, and the answer is rounded
+		if kill {
+			s.Kill()
+			most = before + int64(ttl/time.Second)/2
+		} else {
+			s.Stop()
+		}
 		s.Restart()
-		// A restart may add half a second, and the answer is rounded.
-		if after := left(); after > before+1 {
+		if after := left(); after > most {
 			t.Errorf("at most %d s were left before restart %d, and %d s are left after it", before, i+1, after)
 		}
 	}

@@ -24,14 +24,16 @@
 //
 // # Why no lease ends early
 //
-// The cluster time never runs faster than the leader's clock, and a new leader continues it from an entry of the log.
-// So a lease with some cluster time left has at least as much real time left. There are three kinds of responses:
+// The cluster time never runs faster than the leader's clock, and a new leader continues it from an entry of the log,
+// or from a later time at which that entry's leader had nothing uncommitted. So a lease with some cluster time left has
+// at least as much real time left. There are three kinds of responses:
 //
 //   - That of step 1 promises at most lease.Grace beyond a committed deadline. No other member can lead.
 //   - That of step 6 follows the commit of an entry that was made after the request. Every later leader has that entry.
 //   - An interim response promises the least time that the lease has left at any uncommitted entry, so it holds
-//     whichever of them survive. A majority has confirmed the leader after the question, so any later leader starts its
-//     clock later. The duration of the question is subtracted.
+//     whichever of them survive: no leader continues from a time after an entry that it lacks. A majority has confirmed
+//     the leader after the question, so any later leader starts its clock later. The duration of the question is
+//     subtracted.
 //
 // A renewal never shortens a lease and never revives one. So it does no harm if steps 3 to 6 apply it several times.
 //

@@ -15,6 +15,19 @@ func (m *Monitor) LeaderTime(from ident.MemberID, applied ident.Position) uint64
 	return 0
 }
 
+// SettledTime returns Facts.Settled of the last report of a peer. It is 0 unless that peer led in term.
+func (m *Monitor) SettledTime(from ident.MemberID, term ident.Term) uint64 {
+	if r := &m.add(from).report; r.Term == term && r.settled != nil {
+		return *r.settled
+	}
+	return 0
+}
+
+// PeersInheritTime reports whether every peer runs a release that, as the next leader, continues from SettledTime.
+func (m *Monitor) PeersInheritTime() bool {
+	return !slices.ContainsFunc(m.peers, func(p *peer) bool { return p.report.settled == nil })
+}
+
 // SharesTime reports whether this member's reports give all peers the cluster time as exactly as entries would. They do
 // not if a peer runs an older release, or is away and may serve clients before the next report reaches it.
 func (m *Monitor) SharesTime() bool {

@@ -17,6 +17,16 @@ func TestTimeInReports(t *testing.T) {
 	if err := m.Receive(2, r.encode()); err != nil || !m.SharesTime() {
 		t.Errorf("a member of this release counts as not knowing the time, %v", err)
 	}
+	if m.PeersInheritTime() {
+		t.Error("a member of 0.5.0 counts as continuing from a reported time")
+	}
+	r.settled = new(uint64(70))
+	if err := m.Receive(2, r.encode()); err != nil || !m.PeersInheritTime() {
+		t.Errorf("a member of this release counts as continuing only from the log, %v", err)
+	}
+	if own, other := m.SettledTime(2, 3), m.SettledTime(2, 4); own != 70 || other != 0 {
+		t.Errorf("the settled time is %d in its term, and %d in another", own, other)
+	}
 	for applied, want := range map[ident.Position]uint64{{Term: 3, Index: 10}: 77, {Term: 3, Index: 9}: 0, {Term: 4, Index: 11}: 0} {
 		if got := m.LeaderTime(2, applied); got != want {
 			t.Errorf("at %v the time is %d, want %d", applied, got, want)

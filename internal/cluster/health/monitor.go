@@ -25,6 +25,7 @@ type Facts struct {
 	Term            ident.Term
 	Leader          ident.MemberID // 0 when unknown
 	Time            uint64         // the cluster time if this member leads, else 0
+	Settled         uint64         // a cluster time at which it led in Term and had no uncommitted entry, or 0
 	Commit, Applied ident.Index
 	Queued, Written uint64        // appends that the log's writer has got, and those that it has finished
 	Steps           uint64        // grows while the applier is within a long command, or waits for a store that writes its files
@@ -273,7 +274,7 @@ func (m *Monitor) Report() (payload []byte, to []ident.MemberID) {
 	r := report{summary: summary{Fault: m.found, Standing: m.standing(m.works), Accepts: !f.Starting && !f.Untrusted && !m.state.TurnsAway,
 		Pauses: uint8(len(m.pauses)), Term: f.Term, Leader: f.Leader, Applied: f.Applied, Waiting: m.waiting()}}
 	r.offer, m.offered = f.Offer, f.Offer.Open
-	r.extension = extension{m.ownPatience, f.Ample, f.Time}
+	r.extension, r.settled = extension{m.ownPatience, f.Ample, f.Time}, &f.Settled
 	if m.Withdraws() && f.Leader == m.self {
 		r.Leader = 0 // see Resigned
 	}

@@ -19,6 +19,8 @@ type report struct {
 	extension
 	sent  []uint64        // for each link, Peer.Sent
 	offer admission.Offer // zero in the reports of releases up to 0.4.0
+	// settled is Facts.Settled. It is nil in the reports of releases up to 0.5.0, which do not continue from that time.
+	settled *uint64
 }
 
 // extension is zero in the reports of releases that end them after the links.
@@ -71,6 +73,9 @@ func (r *report) encode() []byte {
 	b, _ = binary.Append(b, binary.BigEndian, &r.extension)
 	b, _ = binary.Append(b, binary.BigEndian, r.sent[:len(links)])
 	b, _ = binary.Append(b, binary.BigEndian, &r.offer)
+	if r.settled != nil {
+		b = binary.BigEndian.AppendUint64(b, *r.settled)
+	}
 	return b
 }
 
@@ -89,6 +94,11 @@ func decodeReport(b []byte) (r report, err error) {
 	}
 	if rest.Len() > 0 && !read(&r.offer) {
 		return report{}, errReport
+	}
+	if rest.Len() > 0 {
+		if r.settled = new(uint64); !read(r.settled) {
+			return report{}, errReport
+		}
 	}
 	r.Waiting = min(max(r.Waiting, 0), maxWaiting)
 	r.Patience = min(r.Patience, maxWaiting)

@@ -14,7 +14,8 @@ import (
 
 // AssuredTTLs returns for each lease how long after the start of the call it cannot expire, whichever uncommitted
 // entries survive. Any later leader begins after that start, and continues the cluster time from a part of this
-// leader's log. It waits for a majority, but for no sync and not for the applier.
+// leader's log, or from a settled time. That is no later than the first lost entry, and has run no faster than this
+// leader's clock since the call. AssuredTTLs waits for a majority, but for no sync and not for the applier.
 func (n *Node) AssuredTTLs(ctx context.Context, ids []ident.LeaseID) ([]time.Duration, error) {
 	lead := n.leading.Load()
 	if lead == nil || !lead.ready {

@@ -15,26 +15,33 @@ import (
 )
 
 // Cluster time is the clock of leases and tokens. Each entry carries it, and a new leader continues it from the last
-// applied entry. So a crash lengthens leases by the age of that entry, and never shortens them. Between entries, the
-// other members learn the time from the leader's health reports. It stands still while nothing can commit: see
-// leaderClock.
+// applied entry, or from a later settled time (settledtime.go). So a crash lengthens leases by the age of that time,
+// and never shortens them. Between entries, the other members learn the time from the leader's health reports. It
+// stands still while nothing can commit: see leaderClock.
 
 // timekeeper is the state that lets an idle leader log the time rarely.
 type timekeeper struct {
 	reported atomic.Pointer[reportedTime] // nil before the first report of a leader
+	settled  atomic.Pointer[settledTime]  // nil before the first one
 	withheld atomic.Bool                  // the last call of KeepTime did not ask for an entry
 
 	mu struct {
 		sync.Mutex
-		applied  ident.Index
-		shortest time.Duration // the shortest TTL of a lease or token at that index
+		applied      ident.Index
+		lease, token time.Duration // their shortest TTLs at that index
 	}
 }
 
-// reportedTime is valid only in its term, because the next leader may continue from an earlier time.
+// reportedTime is the time in a leader's report, with what this member had applied when it arrived.
 type reportedTime struct {
-	term    ident.Term
+	applied ident.Position
 	elapsed uint64
+}
+
+// validAt reports whether the time fits an applied state. The next leader may continue from an earlier time, so it fits
+// only up to that leader's first entry, which is empty.
+func (r *reportedTime) validAt(applied ident.Position) bool {
+	return applied.Term == r.applied.Term || applied.Index == r.applied.Index+1
 }
 
 // ClusterTime returns the cluster time in nanoseconds. leading reports that this member leads and its tasks have begun.
@@ -44,7 +51,7 @@ func (n *Node) ClusterTime() (elapsed uint64, leading bool) {
 	if l := n.leading.Load(); l != nil && l.ready && !n.Trust.atLeast(Accused) {
 		return max(applied.Elapsed, l.elapsed(n.now())), true
 	}
-	if r := n.time.reported.Load(); r != nil && r.term == applied.Position.Term {
+	if r := n.time.reported.Load(); r != nil && r.validAt(applied.Position) {
 		return max(applied.Elapsed, r.elapsed), false
 	}
 	return applied.Elapsed, false
@@ -58,8 +65,8 @@ func (n *Node) LogTime() {
 	}
 }
 
-// KeepTime calls LogTime as rarely as leases and tokens allow. If it is called every 250 ms, a crash lengthens them by
-// less than 1 % of their TTL, or 500 ms if that is more.
+// KeepTime calls LogTime as rarely as leases and tokens allow. It must be called every 250 ms. The logged time is then
+// less than half the TTL of any lease behind, and less than 1 % of that of any token; but 500 ms are always allowed.
 func (n *Node) KeepTime() {
 	withhold := n.mayWithholdTime()
 	if n.time.withheld.Store(withhold); !withhold {
@@ -70,7 +77,7 @@ func (n *Node) KeepTime() {
 // mayWithholdTime reports whether the next entry with the time can wait for the next call.
 func (n *Node) mayWithholdTime() bool {
 	n.monitor.mu.Lock()
-	shared := n.monitor.mu.health.SharesTime()
+	shared, inherited := n.monitor.mu.health.SharesTime(), n.monitor.mu.health.PeersInheritTime()
 	n.monitor.mu.Unlock()
 	lead, applied := n.leading.Load(), n.applied.Load()
 	// An entry that is not applied yet may grant a shorter lease.
@@ -85,10 +92,15 @@ func (n *Node) mayWithholdTime() bool {
 	mu.Lock()
 	defer mu.Unlock()
 	if mu.applied != applied.Position.Index {
-		mu.applied, mu.shortest = applied.Position.Index, min(n.Leases().ShortestTTL(), n.Auth().ShortestTTL())
+		mu.applied, mu.lease, mu.token = applied.Position.Index, n.Leases().ShortestTTL(), n.Auth().ShortestTTL()
+	}
+	// A token ends without an entry, so lost time could make an expired one valid again.
+	interval := min(mu.lease/2, mu.token/100)
+	if !inherited { // a failover would lose the whole interval
+		interval = min(interval, mu.lease/100)
 	}
 	// The intervals of a new leader grow gradually, so that leases expire even if every leader crashes soon.
-	return age+2*timeInterval < min(mu.shortest/100, time.Duration(applied.Elapsed-lead.base))
+	return age+2*timeInterval < min(interval, time.Duration(applied.Elapsed-lead.base))
 }
 
 // logTime proposes the time if LogTime has asked for it and this leader has made no entry lately.

@@ -133,7 +133,7 @@ func (m *monitor) facts() health.Facts {
 	f.Offer = n.Space.ownOffer()
 	f.Steps = n.applier.steps.Load() + n.current.Load().DB.StallProgress()
 	if lead := n.leading.Load(); lead != nil && lead.term == s.Term {
-		f.Time = lead.elapsed(n.now())
+		f.Time, f.Settled = lead.elapsed(n.now()), n.time.settledIn(s.Term)
 	}
 	for _, member := range n.Replica.Machine().Members() {
 		if member.ID == n.Identity.Member {
@@ -167,7 +167,11 @@ func (m *monitor) takeReports(ms []transport.Message) []transport.Message {
 		}
 		applied := m.node.applied.Load().Position
 		if elapsed := m.mu.health.LeaderTime(message.From, applied); elapsed != 0 {
-			m.node.time.reported.Store(&reportedTime{applied.Term, elapsed})
+			m.node.time.reported.Store(&reportedTime{applied, elapsed})
+		}
+		term := m.node.Status().Term
+		if elapsed := m.mu.health.SettledTime(message.From, term); elapsed != 0 {
+			m.node.time.settled.Store(&settledTime{term, elapsed})
 		}
 	}
 	return slices.DeleteFunc(slices.Clone(ms), isReport)

@@ -34,7 +34,7 @@ type leaderTerm struct {
 	term  ident.Term
 	ready bool
 	at    ident.Index  // the last entry applied at that moment
-	base  uint64       // cluster time at that entry, in nanoseconds
+	base  uint64       // cluster time at that moment, in nanoseconds; until then, the inherited time or 0
 	clock *leaderClock // continues from base
 }
 
@@ -143,6 +143,7 @@ func (l *loopState) tick() {
 	}
 	l.node.Replica.Tick()
 	l.keepClockRunning(now)
+	l.settleTime()
 	l.node.Leases().SetTime(l.elapsed())
 	if len(l.earlySnapshots) > 0 && l.state.Leader != 0 {
 		for _, in := range l.earlySnapshots {
@@ -383,10 +384,14 @@ func (l *loopState) encoder() command.Encoder {
 func (n *Node) ChangelogEnabled() bool { return n.Replica.Machine().ChangelogEnabled() }
 
 // elapsed returns the cluster time for an entry that is made at the node's time now. Until a leader's tasks have
-// begun it is 0, which the machine replaces by the time that it has. t is nil on other members.
+// begun it is the inherited time, which the machine replaces if it has a later one. So the clock never starts ahead of
+// a renewal in such an entry. t is nil on other members.
 func (t *leaderTerm) elapsed(now time.Duration) uint64 {
-	if t == nil || !t.ready {
+	if t == nil {
 		return 0
+	}
+	if !t.ready {
+		return t.base
 	}
 	elapsed, _ := t.clock.read(now)
 	return elapsed
@@ -468,16 +473,19 @@ func (l *loopState) updateLeadership() {
 			l.node.leading.Store(nil)
 		}
 	case lead == nil || lead.term != l.state.Term:
-		lead = &leaderTerm{term: l.state.Term}
+		lead = &leaderTerm{term: l.state.Term, base: l.inheritedTime()}
 		l.node.leading.Store(lead)
 		fallthrough
 	default:
 		if !lead.ready && applied.Position.Term == lead.term {
-			now := l.node.now()
+			now, base := l.node.now(), max(lead.base, applied.Elapsed)
 			l.node.leading.Store(&leaderTerm{
-				term: lead.term, ready: true, at: applied.Position.Index, base: applied.Elapsed,
-				clock: &leaderClock{elapsed: applied.Elapsed, at: now, limit: now + l.node.Settings.ElectionTimeout},
+				term: lead.term, ready: true, at: applied.Position.Index, base: base,
+				clock: &leaderClock{elapsed: base, at: now, limit: now + l.node.Settings.ElectionTimeout},
 			})
+			if base > applied.Elapsed {
+				l.node.LogTime() // the next leader can no longer inherit that time
+			}
 			l.node.loop.signal() // changes and reads may have waited for this
 		}
 	}

@@ -13,7 +13,7 @@ import (
 //     unless it was revoked.
 //   - A lease ends at the latest when its last possible extension runs out, plus one second, two
 //     election timeouts, and the time without a leader or with a stalled applier. After that, a keep-alive does not find the
-//     lease, and a read does not find its keys.
+//     lease, and a read does not find its keys. A member that leads straight after a restart may add half the TTL.
 //   - In a calm history, a keep-alive that is sent in time renews the lease, and is answered before
 //     the lease would have ended, however slow the appliers are.
 //   - A keep-alive does not find a lease whose end was observed before the keep-alive was sent.
@@ -197,6 +197,7 @@ func (c Leases) late(v *Verdict, h *History, l *leaseHistory, gaps []span) {
 			continue
 		}
 		bound += c.drift(l.ttl) + intervalOfTime + 2*h.Cluster.ElectionTimeout + without(gaps, last.At, s.at.At)
+		bound += l.ttl / 2 * time.Duration(restartedLeaders(h, gaps, last.At, s.at.At))
 		if s.at.At > bound {
 			v.violate("lease %v of %v lives on: %s, but it must have ended by %v", l.id, l.ttl, s.what, bound)
 			return
@@ -210,6 +211,24 @@ func (c Leases) late(v *Verdict, h *History, l *leaseHistory, gaps []span) {
 			}
 		}
 	}
+}
+
+// restartedLeaders counts the starts in an interval after which a member may have led without a report of its
+// predecessor. It was the next leader or, in a history that does not name leaders, there was none at its start.
+func restartedLeaders(h *History, gaps []span, from, to time.Duration) (count int) {
+	for i, start := range h.Events {
+		if start.Kind != Started || start.At < from || start.At > to {
+			continue
+		}
+		mayHaveLed := without(gaps, start.At, start.At+1) > 0
+		if next := slices.IndexFunc(h.Events[i:], func(e Event) bool { return e.Kind == Leads }); next >= 0 {
+			mayHaveLed = h.Events[i+next].Member == start.Member && h.Events[i+next].At <= to
+		}
+		if mayHaveLed {
+			count++
+		}
+	}
+	return count
 }
 
 // inTime is how long before the end of a lease a keep-alive must be sent to be answered before that end.

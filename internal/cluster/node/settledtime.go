@@ -1,0 +1,55 @@
+package node
+
+import (
+	"slices"
+
+	"holdfast/internal/lib/ident"
+)
+
+// A settled time is a cluster time at which the leader had no uncommitted entry. Every later leader has all entries
+// that were made before it, and no entry that may be lost has an earlier time. So it is as good as a committed entry
+// with only the time, and costs no sync. The leader sends it in its health reports, and the next leader continues from
+// it. Members keep it only in memory.
+//
+// The leader's present time would not do. It may be later than a renewal that is then lost, and an interim response may
+// have promised the time that the lease had left at that renewal. See AssuredTTLs.
+
+// settledTime is a settled time of the leader of a term.
+type settledTime struct {
+	term    ident.Term
+	elapsed uint64
+}
+
+// settledIn returns the last settled time of a term that this member knows, or 0.
+func (k *timekeeper) settledIn(term ident.Term) uint64 {
+	if s := k.settled.Load(); s != nil && s.term == term {
+		return s.elapsed
+	}
+	return 0
+}
+
+// settleTime records the present time if this member leads, and the time is settled. Only the loop makes entries, so
+// none is made between the check and the reading of the clock.
+func (l *loopState) settleTime() {
+	n := l.node
+	if now, leading := n.ClusterTime(); leading && l.state.Appended <= l.state.Commit && n.Leases().Len() > 0 {
+		n.time.settled.Store(&settledTime{l.state.Term, now})
+	}
+}
+
+// inheritedTime returns the settled time from which a member that has just been elected continues, or 0. That time must
+// be of the term of the last inherited entry. A leader in between may have continued from an earlier time, and the
+// leases that it has renewed would end early.
+func (l *loopState) inheritedTime() uint64 {
+	// Unwritten entries replace those of the log, so they are searched first.
+	for _, e := range slices.Backward(l.node.lookahead.unwritten.all()) {
+		if term := ident.Term(e.GetTerm()); term < l.state.Term {
+			return l.node.time.settledIn(term)
+		}
+	}
+	term, err := l.node.Replica.Log().Term(l.state.Appended - 1) // the last entry is the empty one of the new term
+	if err != nil {
+		return 0 // the time of the log is always safe: it only lengthens leases
+	}
+	return l.node.time.settledIn(term)
+}
