@@ -7,8 +7,8 @@
 //
 //	K1  Only a leader that has applied an entry of its own term does the leader's tasks. Before that it does
 //	    not know the cluster time.
-//	K2  While any lease or token lives, the time is logged so often that no crash extends a lease by half its TTL, or a
-//	    token by 1 %. 500 ms are always allowed.
+//	K2  While any lease or token lives, the time is logged so often that no crash extends a lease by half its TTL, or
+//	    a token by 1 %. 500 ms are always allowed.
 //	K3  Expiry is proposed in bounded batches, one after another. Each should take at most two milliseconds to
 //	    apply, and is followed by a pause of the same length. So a put waits for one batch at most. A lease with
 //	    very many keys takes longer, because all of them go in one revision. All members read them ahead.
