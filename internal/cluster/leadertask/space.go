@@ -53,7 +53,8 @@ func (r *SpaceAlarm) AlarmDue() (command.Command, bool) {
 	case diskFull || overQuota:
 		r.belowQuota = false
 		if raised {
-			r.disk = r.disk && !overQuota
+			// A restart forgets the cause. Without a quota it can only be the disk.
+			r.disk = (r.disk || n.Space.Quota <= 0) && !overQuota
 			n.Space.ResetQuotaExceeded()
 			return command.Command{}, false
 		}
