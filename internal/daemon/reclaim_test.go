@@ -200,6 +200,19 @@ func (m *tightMember) checkValues() {
 	}
 }
 
+func (m *tightMember) defragment() error {
+	_, err := clientv3.RetryMaintenanceClient(m.client, m.client.ActiveConnection()).Defragment(within(m.t), nil)
+	return err
+}
+
+// advice returns the steps that "status" gives.
+func (m *tightMember) advice() string {
+	overviews := holdfastpb.NewOverviewClient(m.client.ActiveConnection())
+	overview, err := overviews.Get(within(m.t), &holdfastpb.OverviewRequest{})
+	m.check(err)
+	return fmt.Sprint(doctor.Summarize(overview, nil).Verdict.Steps)
+}
+
 // randomLoad chooses the sizes of values, their order, and the share of puts that replace a value.
 func randomLoad(t *testing.T, seed, total int, random *rand.Rand) func(int) (key, noise, zeros int) {
 	sizes := [][]int{{10_000}, {300, 3000, 5000, 40_000}, {3000}, {4200, 6000}, {600}}[seed%5]
@@ -280,11 +293,7 @@ func testNoRoomToReclaim(t *testing.T) {
 	m.fill(6e6, func(int) (key, noise, zeros int) { return random.IntN(300), 10_000, 0 })
 	m.startOn(m.disk) // flushes the store
 	before := m.compactWith(tightReserve / 40)
-	defragment := func() error {
-		_, err := clientv3.RetryMaintenanceClient(m.client, m.client.ActiveConnection()).Defragment(within(t), nil)
-		return err
-	}
-	if err := defragment(); err == nil || !strings.Contains(err.Error(), "free another") {
+	if err := m.defragment(); err == nil || !strings.Contains(err.Error(), "free another") {
 		t.Fatalf("the defragmentation says %v", err)
 	}
 	untilRefused(t, m.client)
@@ -292,22 +301,42 @@ func testNoRoomToReclaim(t *testing.T) {
 	if grown := m.disk.used() - before; grown > tightReserve/100 {
 		t.Errorf("the store has grown by %d bytes", grown)
 	}
-	overviews := holdfastpb.NewOverviewClient(m.client.ActiveConnection())
-	overview, err := overviews.Get(within(t), &holdfastpb.OverviewRequest{})
-	m.check(err)
-	summary := doctor.Summarize(overview, nil)
-	_, advice, _ := strings.Cut(fmt.Sprint(summary.Verdict.Steps), "Free ")
+	m.startOn(m.disk) // the member forgets why it has raised the alarm
+	time.Sleep(5 * time.Second)
+	_, advice, _ := strings.Cut(m.advice(), "Free ")
 	figure, _, _ := strings.Cut(advice, " on ")
 	room, err := humanize.ParseBytes(figure)
 	if err != nil || room > tightReserve {
-		t.Fatalf("the verdict is %+v, with %+v", summary.Verdict, summary.Findings)
+		t.Fatalf("the advice is %s", m.advice())
 	}
 	m.disk.size.Add(int64(room))
-	m.check(defragment())
+	m.check(m.defragment())
 	if free := m.disk.size.Load() - m.disk.used(); free < tightReserve {
 		t.Errorf("after the defragmentation only %d bytes are free", free)
 	}
 	m.awaitFreed(before)
-	untilAccepted(t, m.client)
+	time.Sleep(3 * time.Second)
+	_, err = m.client.Put(within(t), "more", notSmall)
+	m.check(err)
 	m.checkValues()
+}
+
+// While a reader keeps the disk full, a defragmentation fails, and "status" names the cause.
+func TestReaderKeepsDiskFull(t *testing.T) { membertest.Virtual(t, testReaderKeepsDiskFull) }
+
+func testReaderKeepsDiskFull(t *testing.T) {
+	random, m := rand.New(rand.NewPCG(1, 1)), startTight(t)
+	m.fill(4e6, func(int) (key, noise, zeros int) { return random.IntN(200), 10_000, 0 })
+	view, err := m.member.Node().KV().View()
+	m.check(err)
+	before := m.compactWith(tightReserve * 3 / 4)
+	if err := m.defragment(); err == nil || !strings.Contains(err.Error(), "a slow read") {
+		t.Errorf("the defragmentation says %v", err)
+	}
+	if advice := m.advice(); !strings.Contains(advice, "a slow read") {
+		t.Errorf("the advice is %s", advice)
+	}
+	view.Close()
+	m.check(m.defragment())
+	m.awaitFreed(before)
 }

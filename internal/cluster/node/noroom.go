@@ -64,10 +64,11 @@ func (m maintenance) awaitRoom(swept ident.Revision) error {
 }
 
 // AwaitReclaimed returns at once unless the disk is full. Otherwise it waits until the member has freed the space of
-// all compactions so far, or has room again. The errors are store.ErrNoRoom, ErrStopped and that of ctx.
+// all compactions so far, or has twice its reserve. With less, the remaining merges could fill the disk again for a
+// moment. The errors are store.ErrNoRoom, ErrStopped and that of ctx.
 func (n *Node) AwaitReclaimed(ctx context.Context) error {
-	for {
-		if done, err := n.reclaimed(); done || err != nil {
+	for full := n.Space.low.Load(); ; full = n.Space.low.Load() || n.SpareDiskBytes() < 0 {
+		if done, err := n.reclaimed(full); done || err != nil {
 			return err
 		}
 		if err := Sleep(ctx, n.Clock, meterInterval); err != nil {
@@ -77,7 +78,7 @@ func (n *Node) AwaitReclaimed(ctx context.Context) error {
 }
 
 // reclaimed is one check of AwaitReclaimed.
-func (n *Node) reclaimed() (bool, error) {
+func (n *Node) reclaimed(full bool) (bool, error) {
 	h, err := n.Hold()
 	if err != nil {
 		return false, err
@@ -91,12 +92,22 @@ func (n *Node) reclaimed() (bool, error) {
 		return false, fmt.Errorf("%w: this member applies no compactions until you free space on its disk",
 			store.ErrNoRoom)
 	}
-	if !n.Space.low.Load() || n.Damaged() {
+	if !full || n.Damaged() {
 		return true, nil
 	}
 	// The order matters: the end of a sweep can make work due, and the reclaimer goes on when it is no longer due.
 	swept := h.KV.Swept()
 	space, err := h.KV.Space()
 	wakeup.Signal(h.wakeMeter)
-	return swept && !space.Due && !h.reclaiming.Load(), err
+	if err != nil || !swept || space.Due || h.reclaiming.Load() {
+		return false, err
+	}
+	if !n.Space.low.Load() || uint64(space.Pinned) <= h.DB.ToleratedGarbage(uint64(space.Files)) {
+		return true, nil
+	}
+	if h.space.Load().lastingPinned() == 0 {
+		return false, nil // most reads end within moments
+	}
+	return false, fmt.Errorf("%w: a backup, a slow read or the archive still needs %s of compacted data",
+		store.ErrNoRoom, shell.Size(space.Pinned))
 }

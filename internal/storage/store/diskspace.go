@@ -105,8 +105,8 @@ func (db *DB) SpaceToFlush() error {
 	return nil
 }
 
-// flushBytes estimates the disk space that a flush takes at most. On a scarce disk it writes a table and a blob file for
-// each span, and each file takes whole blocks of the file system.
+// flushBytes estimates the disk space that a flush takes at most. On a scarce disk it writes a table and a blob file
+// for each span, and each file takes whole blocks of the file system.
 func (db *DB) flushBytes(m *pebble.Metrics) uint64 {
 	const bytesPerSpan = 16 << 10
 	spans := db.usage(m) / max(db.monitor.spans.bytes, 1)

@@ -277,6 +277,8 @@ func (f *facts) addNoSpace(r *findingList, id uint64) {
 			advice, pairs = adviceRoomToReclaim, append(pairs, "room", room)
 		} else if free > 4*reserve { // with less, a shortage returns whenever the log grows
 			advice = adviceHasSpace
+		} else if pinned := m.pinnedBytes(); pinned > 0 {
+			advice, pairs = advicePinned, append(pairs, "pinned", shell.Size(pinned))
 		} else if revision > int64(m.metrics.value("etcd_debugging_mvcc_compact_revision")) && float64(m.status.DbSize) >= missing {
 			advice = adviceHistory
 			if policy := m.metrics.value("holdfast_setting", "name", "auto-compaction"); policy == 0 {
