@@ -36,6 +36,7 @@ type Garbage struct {
 type garbageState struct {
 	tables    atomic.Pointer[tableGarbage] // nil until the tables have been surveyed
 	heldBlobs atomic.Uint64                // bytes of replaced blob files that iterators keep
+	shrunk    atomic.Bool                  // blob files have been shrunk since the store was opened
 }
 
 // tableGarbage is what the last survey of all tables has found.
@@ -106,7 +107,7 @@ func unreferencedBytes(m *pebble.Metrics) uint64 {
 
 // mayHoldBlobs reports whether iterators may keep replaced blob files. A merge replaces them together with tables.
 func (db *DB) mayHoldBlobs(m *pebble.Metrics) bool {
-	return m.Table.ZombieCount > 0 || db.monitor.shrinker.used.Load()
+	return m.Table.ZombieCount > 0 || db.garbage.shrunk.Load()
 }
 
 // heldBlobBytes returns the size of the replaced blob files that iterators still keep. Pebble counts only the tables

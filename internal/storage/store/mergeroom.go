@@ -3,6 +3,7 @@ package store
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -25,18 +26,22 @@ type mergeState struct {
 	unchecked atomic.Uint64
 	refused   atomic.Bool // a merge was given up, and none has waited since
 	blocked   atomic.Bool // the last merge did not fit, and Pebble will choose it again
+
+	// skipped has the last table of each merge that was refused as too large, since the last one that was tried. A
+	// merge that Pebble chooses again is tried, so refusals cannot become a busy loop. Pebble's lock guards it.
+	skipped []uint64
 }
 
-// describeMerge returns the size of a merge's tables, and whether they all are in level 0.
-func describeMerge(merge pebble.CompactionInfo) (bytes uint64, onlyLevel0 bool) {
+// describeMerge returns the size of a merge's tables, the last of them, and whether they all are in level 0.
+func describeMerge(merge pebble.CompactionInfo) (bytes, last uint64, onlyLevel0 bool) {
 	onlyLevel0 = true
 	for _, level := range merge.Input {
 		for _, t := range level.Tables {
-			bytes += t.Size
+			bytes, last = bytes+t.Size, uint64(t.FileNum)
 			onlyLevel0 = onlyLevel0 && level.Level == 0
 		}
 	}
-	return bytes, onlyLevel0
+	return bytes, last, onlyLevel0
 }
 
 // oneMergeAtATime reports whether two merges would take each other's room.
@@ -51,7 +56,8 @@ func (r *diskSpace) mergeBegins(merge pebble.CompactionInfo) {
 	r.floor.Store(0)
 	// The other merges are there to apply deletions, so their output may be far smaller than their input.
 	balances := len(merge.Input) > 0 && merge.Input[0].Score > 0
-	if bytes, onlyLevel0 := describeMerge(merge); balances && !onlyLevel0 {
+	bytes, last, onlyLevel0 := describeMerge(merge)
+	if balances && !onlyLevel0 && !slices.Contains(r.skipped, last) {
 		r.unchecked.Store(bytes)
 	}
 }
@@ -75,11 +81,13 @@ func (r *diskSpace) mergeFS(fs vfs.FS, closing <-chan struct{}) (vfs.FS, error) 
 // mergeEnds notes whether the merge was given up for lack of space, so that the next one waits before it writes.
 func (r *diskSpace) mergeEnds(merge pebble.CompactionInfo) {
 	r.merges.Add(-1)
+	bytes, last, onlyLevel0 := describeMerge(merge)
 	if errors.Is(merge.Err, errMergeTooLarge) {
+		r.skipped = append(r.skipped, last)
 		return
 	}
+	r.skipped = nil
 	givenUp := errors.Is(merge.Err, ErrNoRoom)
-	bytes, onlyLevel0 := describeMerge(merge)
 	if givenUp {
 		r.refused.Store(true)
 		r.wanted.Store(bytes)

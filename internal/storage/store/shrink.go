@@ -22,7 +22,6 @@ import (
 
 // shrinker is the state that shrinkBlobs shares with Pebble's callbacks.
 type shrinker struct {
-	used     atomic.Bool   // a file has been shrunk since the store was opened
 	progress chan struct{} // gets a value after each copy, merge and fatal failure
 
 	mu      sync.Mutex          // callbacks take it under Pebble's lock, so its holder calls nothing
@@ -56,6 +55,7 @@ func (db *DB) shrinkBlobs(ctx context.Context, done func() (bool, error)) error 
 		return err
 	}
 	s := &db.monitor.shrinker
+	db.garbage.shrunk.Store(true)
 	s.allow(files, db.measureRoom)
 	err = db.awaitShrinking(ctx, done)
 	// The last copy is awaited even after an error, so that the store is not closed under it. Its failure stops a
@@ -153,7 +153,6 @@ func (s *shrinker) begin(info pebble.BlobFileRewriteInfo) {
 	// The headers of blocks take a few bytes for each value, and the index for each block of the old file.
 	bytes += info.Input.ValueSize/(LargeValueBytes/16) + blockBytes
 	s.running = &shrinking{bytes: bytes, prepare: s.prepare}
-	s.used.Store(true)
 }
 
 // end records the result of the allowed copy. After an error no other copy begins.
