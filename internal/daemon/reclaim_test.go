@@ -340,3 +340,19 @@ func testReaderKeepsDiskFull(t *testing.T) {
 	m.check(m.defragment())
 	m.awaitFreed(before)
 }
+
+// Without room for a flush, neither the deletions of a compaction nor the passing of time cause one.
+func TestNoFlushWithoutRoom(t *testing.T) { membertest.Virtual(t, testNoFlushWithoutRoom) }
+
+func testNoFlushWithoutRoom(t *testing.T) {
+	m := startTight(t)
+	m.fill(200_000, func(i int) (key, noise, zeros int) { return i % 500, 200, 0 })
+	before := m.compactWith(tightReserve / 20)
+	time.Sleep(m.member.Node().FlushInterval + 5*time.Second)
+	if deleted := m.member.Node().KV().DeletedRevision(); deleted > 0 || m.disk.used() != before {
+		t.Errorf("versions are deleted up to %d, and the store has grown by %d bytes", deleted, m.disk.used()-before)
+	}
+	m.disk.size.Add(tightReserve)
+	m.check(m.defragment())
+	m.checkValues()
+}

@@ -76,7 +76,11 @@ func (k *flusher) checkLog() error {
 		k.node.writer.truncate(next, h)
 	}
 	// A flush that fails stops the member, and the log has all that it would write.
-	if k.flushing == nil && k.flushDue(k.durable, applied, k.node.now()-k.moved) && h.DB.Free() > 0 {
+	age := k.node.now() - k.moved
+	if k.node.Space.low.Load() && h.DB.SpaceToFlush() != nil {
+		age = 0 // only a long log is worth that risk
+	}
+	if k.flushing == nil && k.flushDue(k.durable, applied, age) && h.DB.Free() > 0 {
 		if k.flushing, err = h.DB.AsyncFlush(); err != nil {
 			return fmt.Errorf("flush the store: %w", err)
 		}

@@ -161,8 +161,14 @@ func (s *Store) reclaim(ctx context.Context, merge bool) (err error) {
 // and a flush that does not fit stops the member. It merges once they amount to a quarter of the free space. After
 // store.ErrNoRoom the caller must wait and ask again. The other errors are those of Reclaim.
 func (s *Store) MakeRoom(ctx context.Context) error {
-	if s.db.Manual() || uint64(s.compaction.bytesSinceMerge) <= s.db.Free()/4 {
+	if s.db.Manual() {
 		return nil
+	}
+	if free := s.db.Free(); uint64(s.compaction.bytesSinceMerge) <= free/4 {
+		if free > 2*s.db.LevelBytes() {
+			return nil // more than any flush takes; asking the store could wait for a sync of its manifest
+		}
+		return s.db.SpaceToFlush() // even a few deletions may fill the memtable
 	}
 	err := s.reclaim(ctx, true)
 	if err == nil || errors.Is(err, store.ErrNoRoom) {
