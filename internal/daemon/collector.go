@@ -40,7 +40,9 @@ func (m *Member) reportMetrics(r metric.Report) {
 	}
 	urls, _ := m.otherClusters.Load().([]string)
 	for _, url := range urls {
-		foreign(url, true)
+		if !m.hasPeerAt(url) { // the operator may have replaced it since the last search
+			foreign(url, true)
+		}
 	}
 	for _, peer := range m.node.Replica.Machine().Members() {
 		if peer.ID != m.node.MemberID() {

@@ -67,11 +67,15 @@ func (r *rivals) awaitVerdict(ctx context.Context) bool {
 
 // omitsRival reports whether a rival is reported by its id already, or a member of this cluster now runs in its place.
 func (m *Member) omitsRival(rival rivalAt) bool {
-	replaces := func(one member.Member) bool {
+	return m.transport.IsForeign(rival.id) || m.hasPeerAt(rival.url)
+}
+
+// hasPeerAt reports whether this member is connected to a member of its cluster that has this peer URL.
+func (m *Member) hasPeerAt(url string) bool {
+	return slices.ContainsFunc(m.node.Replica.Machine().Members(), func(one member.Member) bool {
 		_, active := m.transport.Active(one.ID)
-		return active && slices.Contains(one.PeerURLs, rival.url)
-	}
-	return m.transport.IsForeign(rival.id) || slices.ContainsFunc(m.node.Replica.Machine().Members(), replaces)
+		return active && slices.Contains(one.PeerURLs, url)
+	})
 }
 
 // urls returns the peer URLs of the recent rivals, except those to omit.

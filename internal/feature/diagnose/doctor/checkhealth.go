@@ -54,25 +54,38 @@ func (f *facts) checkForeignPeers(r *findingList, members []*endpointState) bool
 		advice, restored := adviceTwoClusters, f.restoredSide(members)
 		if restored != nil {
 			advice = adviceRestoreAll + advice
+		} else if slices.ContainsFunc(members, (*endpointState).wasRestored) {
+			advice = adviceFinishRestore + advice
 		}
 		r.addAdvised("foreign-peer", advice, "name", name, "others", enumerate(most), "restored", enumerate(restored))
 	}
 	return most != nil
 }
 
-// restoredSide returns the sorted names of the restored members, or nil if both of two clusters have some.
+func (m *endpointState) wasRestored() bool { return m.metrics.on("holdfast_restored") }
+
+// opposes reports whether two members are known to belong to different clusters.
+func (m *endpointState) opposes(other *endpointState) bool {
+	otherID := m.status.Header.GetClusterId() != other.status.Header.GetClusterId()
+	return otherID || m.findsForeign(other.id) || other.findsForeign(m.id)
+}
+
+// restoredSide returns the sorted names of the restored members. It returns nil unless the other side answers and has
+// none, because the members with old data may come from an earlier restore.
 func (f *facts) restoredSide(members []*endpointState) (names []string) {
-	restored := slices.DeleteFunc(slices.Clone(members), func(m *endpointState) bool {
-		return !m.metrics.on("holdfast_restored")
-	})
+	restored := slices.DeleteFunc(slices.Clone(members), func(m *endpointState) bool { return !m.wasRestored() })
+	opposed := false
 	for _, m := range restored {
-		if slices.ContainsFunc(restored, func(other *endpointState) bool { return m.findsForeign(other.id) }) {
+		if slices.ContainsFunc(restored, m.opposes) {
 			return nil
 		}
+		opposed = opposed || slices.ContainsFunc(members, m.opposes)
 		names = append(names, f.nameAt(m))
 	}
-	slices.Sort(names)
-	return names
+	if !opposed {
+		return nil
+	}
+	return slices.Sorted(slices.Values(names))
 }
 
 // checkHealth reports members that have stalled, and cut links between members that run. A link counts only if both

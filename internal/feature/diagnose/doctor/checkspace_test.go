@@ -46,3 +46,15 @@ func TestForecastIsTheFirstWarning(t *testing.T) {
 		t.Errorf("the first warning is %s", first)
 	}
 }
+
+// The room that a member lacks to free its garbage is a finding, and is rounded up.
+func TestMissingRoom(t *testing.T) {
+	t.Parallel()
+	c := model{{id: 1, running: true, index: 10}}
+	o := c.overview(c[0])
+	o.Members[0].Metrics = "holdfast_reclaim_missing_bytes 0\n"
+	absent(t, Summarize(o, nil).Findings, "reclaim-blocked")
+	o.Members[0].Metrics = "holdfast_reclaim_missing_bytes 7310000\n"
+	expect(t, Summarize(o, nil).Findings, "reclaim-blocked",
+		"The member at "+o.Members[0].Member.ClientUrls[0]+" needs 7.4 MB more disk space to remove compacted data.")
+}

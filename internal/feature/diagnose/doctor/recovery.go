@@ -52,6 +52,8 @@ const (
 		"the other side, and start them with their right data directories, as on a volume that was not mounted. " +
 		"If these are lost, move the wrong ones away, and treat the disks as lost. " +
 		"Then check again: \"holdfast status\"."
+	adviceFinishRestore = "If you are restoring the cluster, stop the members that this restore has left out, move " +
+		"their data away, and restore all of them from the same snapshot. Otherwise take the next step.\n"
 	adviceRestoreAll = "The data of {restored} began with a restore. If you are restoring the cluster to that data, " +
 		"stop the members of the other side, move their data away, and restore all of them from the same snapshot. " +
 		"Otherwise take the next step.\n"
