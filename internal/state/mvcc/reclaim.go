@@ -24,6 +24,8 @@ const (
 	// Deleted versions of unknown size count as one part in guessedShare of the store. That is enough for a merge only
 	// on a nearly full disk.
 	guessedShare = 16
+	// A sweep is small below one part in smallSweepShare of store.Options.LevelBytes, which is a 64th of a memtable.
+	smallSweepShare = 256
 )
 
 // Sizes say how large a store is, in bytes. Disk is never below InUse, and InUse never below Live.
@@ -168,7 +170,10 @@ func (s *Store) MakeRoom(ctx context.Context) error {
 		if free > 2*s.db.LevelBytes() {
 			return nil // more than any flush takes; asking the store could wait for a sync of its manifest
 		}
-		return s.db.SpaceToFlush() // even a few deletions may fill the memtable
+		if s.unsweptVersions()*s.deletedOverhead() < int64(s.db.LevelBytes()/smallSweepShare) {
+			return nil // it adds no more than a client's delete may, and a physical compaction waits for it
+		}
+		return s.db.SpaceToFlush() // the deletions may fill the memtable
 	}
 	err := s.reclaim(ctx, true)
 	if err == nil || errors.Is(err, store.ErrNoRoom) {
