@@ -105,7 +105,13 @@ type tightMember struct {
 	revision int64
 }
 
+// processStart is in real time.
+var processStart = time.Now()
+
 func startTight(t *testing.T) *tightMember {
+	// After a merge has failed, Pebble chooses smaller ones for a while. It measures that time from the start of the
+	// process, and ignores negative times. Virtual time begins in the year 2000.
+	time.Sleep(time.Until(processStart))
 	m := &tightMember{t: t, sums: make(map[string][sha256.Size]byte)}
 	m.startOn(newStoreDisk(vfs.NewCrashableMem(), 1<<40))
 	return m
@@ -175,10 +181,22 @@ func (m *tightMember) awaitFreed(before int64) {
 	want := before - (m.garbage-before/16)*3/4
 	for deadline := time.Now().Add(2 * time.Minute); m.disk.used() > want; time.Sleep(time.Second) {
 		if time.Now().After(deadline) {
-			m.t.Fatalf("the store had %d bytes with %d of garbage, and has %d instead of at most %d",
-				before, m.garbage, m.disk.used(), want)
+			m.t.Fatalf("the store had %d bytes with %d of garbage, and has %d instead of at most %d\n%s",
+				before, m.garbage, m.disk.used(), want, m.describe())
 		}
 	}
+}
+
+// describe returns the state of the store. The order of Pebble's merges varies, so a seed may not repeat a failure.
+func (m *tightMember) describe() string {
+	h, err := m.member.Node().Hold()
+	m.check(err)
+	defer h.Release()
+	space, err := h.KV.Space()
+	m.check(err)
+	return fmt.Sprintf("%+v, swept %v, merges blocked %v, %d bytes free, %d needed\n%s",
+		space, h.KV.Swept(), h.DB.MergesBlocked(), h.DB.Free(), h.DB.RoomToReclaim(),
+		h.DB.DebugCurrentVersion().DebugString())
 }
 
 func (m *tightMember) checkValues() {
