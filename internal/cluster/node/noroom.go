@@ -85,6 +85,7 @@ func (n *Node) reclaimed(full bool) (bool, error) {
 	}
 	defer h.Release()
 	if missing := h.missingRoom(); missing > 0 {
+		missing += missing / 10 // the printed size is rounded, and must be enough
 		return false, fmt.Errorf("%w to remove compacted data: free another %s on this member's disk, or enlarge it",
 			store.ErrNoRoom, shell.Size(int64(missing)))
 	}
