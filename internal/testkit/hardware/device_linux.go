@@ -82,7 +82,7 @@ func (d *device) serve() error {
 			}
 		case unix.EAGAIN, unix.EINTR:
 			d.wait()
-		case unix.ENODEV:
+		case unix.ENODEV, unix.ECONNABORTED: // unmounted; the latter if that happens during the read
 			return nil
 		default:
 			return fmt.Errorf("read a request: %w", err)
