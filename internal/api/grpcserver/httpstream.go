@@ -20,7 +20,7 @@ import (
 // as a streaming call whose data is not split into messages, so flow control and cancellation work as for calls. The
 // handler gets an ordinary request and an ordinary http.ResponseWriter.
 //
-//	P1  A plain HTTP request holds at most one window of its request (callWindow) and maxHTTPQueuedBytes of its
+//	P1  A plain HTTP request holds at most one window of its request (window.go) and maxHTTPQueuedBytes of its
 //	    answer, whatever the client sends or does not read.
 //	P2  The handler's goroutine stays until the client has read the answer, or until
 //	    lastReadTimeout. So limits on running handlers also limit unread answers.

@@ -27,6 +27,11 @@ const (
 	// The window of a call, which is the initial one of HTTP/2 (section 6.9.2). A larger message
 	// gets credit for the rest of its length at once.
 	callWindow = 64<<10 - 1
+	// The window of each call on a connection that sends large requests. It exceeds the default limit of a request. A
+	// connection that buffers over maxWideBytes, or sends a still larger message, has callWindow for narrowTime.
+	wideWindow   = 2 << 20
+	maxWideBytes = 4 << 20
+	narrowTime   = time.Minute
 	// The credit for messages larger than a window, for each connection. Further messages wait for credit.
 	maxLargeBytes = 32 << 20
 	// The bytes of requests that a connection has received and no handler has taken. A call that

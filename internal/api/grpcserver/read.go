@@ -24,6 +24,7 @@ type readerState struct {
 	resets      [64]uint32  // ring of the last reset streams, for which late frames are ignored
 	reset       int         // number of resets
 	floods      floodCounters
+	window      windowState
 
 	fieldDecoder
 }

@@ -37,6 +37,14 @@ type incoming struct {
 	needsCredit bool         // the current message needs credit beyond the window of the call
 }
 
+// length returns the length of the current message, or 0 until its prefix is complete.
+func (i *incoming) length() int {
+	if i.prefixed < len(i.prefix) {
+		return 0
+	}
+	return int(binary.BigEndian.Uint32(i.prefix[1:]))
+}
+
 // message is a request in the inbox of a stream.
 type message struct {
 	data       []byte // in memory without spare capacity
@@ -97,7 +105,7 @@ func (c *connection) handleHeaderBlock(stream uint32, endStream bool, block []by
 	in.newest = stream
 	in.floods.calls++
 	call := &Call{conn: c, id: stream, handling: true}
-	call.in.credit, call.in.ended = callWindow, endStream
+	call.in.credit, call.in.ended = in.window.size(), endStream
 	call.clientEnded.Store(endStream)
 	if in.size > in.maxSize {
 		call.headers = &requestHeaders{length: -1, content: contentType, refusal: status.Newf(codes.ResourceExhausted, "the headers are larger than %d bytes", in.maxSize), httpStatus: 431}
@@ -249,6 +257,7 @@ func (c *connection) handleData(f *frame) error {
 		c.endRequest(call)
 		return nil
 	}
+	c.adaptWindow(call)
 	if len(f.payload) == 0 {
 		return in.floods.countUseless("empty DATA frames")
 	}
@@ -287,7 +296,7 @@ func (c *connection) charge(call *Call, n int) bool {
 	}
 	i.credit -= n
 	i.used += n
-	return i.credit >= 0
+	return i.credit >= -c.in.window.overdraft()
 }
 
 // assemble adds the data of a DATA frame to the call's current gRPC message, delivers the message when it is complete,
@@ -307,7 +316,7 @@ func (c *connection) assemble(call *Call, data []byte) (rest []byte) {
 			return nil
 		}
 	}
-	length := int(binary.BigEndian.Uint32(i.prefix[1:]))
+	length := i.length()
 	missing := length - len(i.message)
 	n := min(missing, len(data))
 	if n == length { // the whole message is in this frame, as usual
@@ -522,14 +531,20 @@ func (c *connection) requestCredit(call *Call) {
 	if i.prefixed < len(i.prefix) || i.raw || i.needsCredit {
 		return
 	}
-	missing := int(binary.BigEndian.Uint32(i.prefix[1:])) - len(i.message)
+	missing := i.length() - len(i.message)
 	if missing <= i.credit {
 		return
 	}
 	c.mu.Lock()
-	defer c.mu.Unlock()
 	i.credit, call.granted = i.credit+call.granted, 0
-	if missing <= i.credit || call.closed {
+	lacks := missing > i.credit && !call.closed
+	if lacks && c.in.window.wide {
+		c.mu.Unlock()
+		c.narrowWindow() // it calls this function again
+		return
+	}
+	defer c.mu.Unlock()
+	if !lacks {
 		return
 	}
 	i.needsCredit = true

@@ -382,12 +382,15 @@ func sized(bytes int) *testgrpc.SimpleRequest {
 
 // upload sends data as far as the windows allow, and then ends the client's side of the stream.
 func (c *client) upload(id uint32, data []byte) {
-	stream, connection := int64(65535), int64(65535)
-	if w, ok := c.settings[http2.SettingInitialWindowSize]; ok {
-		stream = int64(w)
-	}
+	const initial = 65535
 	for sent := 0; sent < len(data); {
-		room := func() int { return int(min(stream+c.credit[id], connection+c.credit[0])) - sent }
+		room := func() int {
+			stream, set := c.settings[http2.SettingInitialWindowSize] // a new value applies to open streams too
+			if !set {
+				stream = initial
+			}
+			return int(min(int64(stream)+c.credit[id], initial+c.credit[0])) - sent
+		}
 		c.until("room for a request", func() bool { return room() > 0 || c.answer(id).over() })
 		if c.answer(id).over() {
 			return
