@@ -12,8 +12,8 @@ package node
 //	5  ask for a read index on behalf of all reads that wait, dispatch again, and answer the reads
 //	   whose index is applied
 //
-// The next turn begins with a tick, at the end of a gap between entries, when held pre-votes are due, or when another
-// goroutine signals Node.loop.
+// The next turn begins with a tick, at the end of a gap between entries or read indexes, when held pre-votes are due,
+// or when another goroutine signals Node.loop.
 
 import (
 	"errors"
@@ -53,7 +53,7 @@ type loopState struct {
 	outgoing       []transport.Message // messages for the transport; see sendMessages
 
 	pacer   pacer
-	gapOver Timer         // wakes the loop when the pacer allows the next entry
+	gapOver Timer         // wakes the loop when the next entry or request for a read index is due
 	gapEnds time.Duration // the time for which gapOver is set; 0 if it is not
 
 	forwarding       forwarding
@@ -247,7 +247,15 @@ func (l *loopState) requestReadIndex() {
 		l.readTerm = l.state.Term
 		l.node.reads.retry(l.node.now(), 0, l.node.Replica.ReadIndex)
 	}
-	l.node.reads.request(l.node.now(), l.node.Replica.ReadIndex)
+	l.wakeBy(l.node.reads.request(l.node.now(), l.node.Replica.ReadIndex))
+}
+
+// wakeBy has the next turn begin no later than at, unless that is 0. An earlier turn asks again.
+func (l *loopState) wakeBy(at time.Duration) {
+	if at != 0 && (l.gapEnds == 0 || at < l.gapEnds) {
+		l.gapEnds = at
+		l.gapOver.Reset(at - l.node.now())
+	}
 }
 
 // canReadIndex reports whether a read index can be obtained: a leader is known, and if this member is
@@ -285,10 +293,7 @@ func (l *loopState) pack() error {
 			return l.logTime()
 		}
 		if ok, wakeAt := l.pacer.mayPack(l.node.now(), bytes+l.forwarded.bytes); !ok {
-			if wakeAt != 0 && wakeAt != l.gapEnds {
-				l.gapEnds = wakeAt
-				l.gapOver.Reset(wakeAt - l.node.now())
-			}
+			l.wakeBy(wakeAt)
 			return nil
 		}
 		lanes := l.forwarded.busyLanes()

@@ -41,8 +41,13 @@ type readQueue struct {
 	}
 }
 
-// maxAttempts is the most attempts that may be under way. Reads that begin in the meantime share the next one.
-const maxAttempts = 2
+// Reads that begin between two attempts share the later one. On a short link, promptAttempts under way are enough. On a
+// long link the reads would wait for a large part of a round trip, so further attempts follow at attemptInterval.
+const (
+	promptAttempts  = 2
+	attemptInterval = 10 * time.Millisecond
+	maxAttempts     = 32 // without an answer
+)
 
 // init starts with a context that no earlier run of the member has used. An answer to an attempt of an earlier run may
 // still arrive, and its index would be too old for the reads of this run (see etcd#20418).
@@ -63,20 +68,24 @@ func (q *readQueue) join() (batch *readBatch, first bool, err error) {
 	return q.mu.next, first, nil
 }
 
-// request asks raft for one read index for all reads that wait, by calling
-// readIndex with a new request id (context). It does nothing while maxAttempts
-// requests are unanswered.
-func (q *readQueue) request(now time.Duration, readIndex func(uint64)) {
+// request asks raft for one read index for all reads that wait, by calling readIndex with a new request id (context).
+// If that attempt is not due yet, it returns when to call again. Otherwise it returns 0.
+func (q *readQueue) request(now time.Duration, readIndex func(uint64)) (again time.Duration) {
 	q.mu.Lock()
 	batch := q.mu.next
 	if batch == nil || q.mu.attempts >= maxAttempts {
 		q.mu.Unlock()
-		return
+		return 0
+	}
+	if due := q.mu.asking + attemptInterval; q.mu.attempts >= promptAttempts && now < due {
+		q.mu.Unlock()
+		return due
 	}
 	context := q.beginAttempt(now)
 	batch.context, q.mu.next, q.mu.asked = context, nil, append(q.mu.asked, batch)
 	q.mu.Unlock()
 	readIndex(context)
+	return 0
 }
 
 // beginAttempt counts a new attempt and returns its context. The caller holds the lock.
