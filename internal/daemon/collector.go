@@ -54,9 +54,11 @@ func (m *Member) reportMetrics(r metric.Report) {
 			r.Gauge("holdfast_peer_moved", "1 for a peer that --new-addresses has found at these unrecorded URLs.",
 				1, "To", peer.ID.String(), "urls", strings.Join(urls, ","))
 		}
-		if offset, _, ok := m.transport.ClockOffset(peer.ID); ok {
+		if offset, roundTrip, ok := m.transport.ClockOffset(peer.ID); ok {
 			r.Gauge("holdfast_peer_clock_offset_seconds", "How far the wall clock of a peer is ahead of this member's.",
 				offset.Seconds(), "To", peer.ID.String())
+			r.Gauge("holdfast_peer_least_round_trip_seconds", "The shortest round trip of the last probes to a peer.",
+				roundTrip.Seconds(), "To", peer.ID.String())
 		}
 	}
 }

@@ -89,9 +89,10 @@ type Voter struct {
 	replica.Follower
 	Priority   int
 	Connected  bool
-	Connection time.Time // changes when the voter connects again
-	Alarm      bool      // an alarm names it
-	Corrupt    bool      // that alarm is CORRUPT, so it would not accept leadership
+	RoundTrip  time.Duration // from the leader; 0 if it is unknown
+	Connection time.Time     // changes when the voter connects again
+	Alarm      bool          // an alarm names it
+	Corrupt    bool          // that alarm is CORRUPT, so it would not accept leadership
 }
 
 // Times in election timeouts.
@@ -279,8 +280,8 @@ func (s *Succession) fit(v Voter) bool {
 }
 
 // Best returns the best next leader among the reachable voters that accept selects. Of those that keep up with the log
-// and are healthy (fit), it is the one with the highest priority, and then the longest log. If none is fit, it is the
-// one with the longest log.
+// and are healthy (fit), it is the one with the highest priority, then a clearly nearer one, and then the one with the
+// longest log. If none is fit, it is the one with the longest log.
 func (s *Succession) Best(f Leadership, accept func(Voter) bool) (id ident.MemberID, found bool) {
 	able := slices.DeleteFunc(slices.Clone(f.Voters), func(v Voter) bool {
 		return v.State == replica.Snapshotting || v.Corrupt || !v.Connected && !v.Active || !accept(v)
@@ -294,7 +295,21 @@ func (s *Succession) Best(f Leadership, accept func(Voter) bool) (id ident.Membe
 		}
 		return v.Priority
 	}
-	return slices.MaxFunc(able, func(a, b Voter) int { return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(a.Match, b.Match)) }).ID, true
+	near := slices.DeleteFunc(slices.Clone(able), func(v Voter) bool {
+		return slices.ContainsFunc(able, func(other Voter) bool {
+			return s.fit(other) && rank(other) == rank(v) && ClearlyNearer(other.RoundTrip, v.RoundTrip)
+		})
+	})
+	best := slices.MaxFunc(near, func(a, b Voter) int {
+		return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(a.Match, b.Match))
+	})
+	return best.ID, true
+}
+
+// ClearlyNearer reports whether a round trip is so much shorter than another that clients would notice. The zones of
+// one region differ by less. 0 stands for an unknown round trip.
+func ClearlyNearer(roundTrip, other time.Duration) bool {
+	return roundTrip > 0 && other > 2*roundTrip+5*time.Millisecond
 }
 
 // Answer takes the answer of the voter that h names: "" or the reason why it declines. It reports whether the caller

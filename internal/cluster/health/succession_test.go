@@ -86,3 +86,29 @@ func TestDamping(t *testing.T) {
 		}
 	}
 }
+
+// Distance decides only between fit voters of equal priority, and starts no handover.
+func TestNearerSuccessor(t *testing.T) {
+	const ms = time.Millisecond
+	for name, x := range map[string]struct {
+		change func(far, near *Voter)
+		want   ident.MemberID
+	}{
+		"equal voters":        {func(_, _ *Voter) {}, 3},
+		"a slightly long log": {func(far, _ *Voter) { far.Match++ }, 3},
+		"another zone":        {func(far, _ *Voter) { far.RoundTrip = 4 * ms }, 2},
+		"an unknown distance": {func(_, near *Voter) { near.RoundTrip = 0 }, 2},
+		"a lower priority":    {func(_, near *Voter) { near.Priority = -1 }, 2},
+		"a lag":               {func(_, near *Voter) { near.Match-- }, 2},
+	} {
+		l := newLeading(t)
+		l.Voters[0].RoundTrip, l.Voters[1].RoundTrip = 70*ms, ms
+		x.change(&l.Voters[0], &l.Voters[1])
+		if h, _ := l.next(t, 5*time.Second); h.To != 0 {
+			t.Errorf("%s: a handover: %+v", name, h)
+		}
+		if got, _ := l.Best(l.Leadership, func(Voter) bool { return true }); got != x.want {
+			t.Errorf("%s: the successor is %v", name, got)
+		}
+	}
+}

@@ -42,6 +42,7 @@ func (l *loopState) leadership() health.Leadership {
 			Alarm: slices.ContainsFunc(n.Alarms(), func(a machine.Alarm) bool { return a.Member == follower.ID })}
 		v.Active = v.Active || slices.ContainsFunc(n.Followers(), func(seen Follower) bool { return seen.ID == v.ID && seen.Active })
 		v.Connection, v.Connected = n.Transport.Active(v.ID)
+		v.RoundTrip = n.Transport.RoundTrip(v.ID)
 		f.Voters = append(f.Voters, v)
 	}
 	return f

@@ -283,6 +283,13 @@ func (t *Transport) ClockOffset(id ident.MemberID) (offset, roundTrip time.Durat
 	return best.offset, best.roundTrip, ok
 }
 
+// RoundTrip returns the shortest round trip of the last probes to a peer, which leaves out passing congestion. It is 0
+// if there is no measurement.
+func (t *Transport) RoundTrip(id ident.MemberID) time.Duration {
+	_, roundTrip, _ := t.ClockOffset(id)
+	return roundTrip
+}
+
 // Close closes all connections and the served listeners, and waits for the goroutines. Queued
 // messages are dropped. The Handler must not call Close.
 func (t *Transport) Close() {

@@ -165,6 +165,9 @@ func (e *wireEnd) Call(ctx context.Context, to ident.MemberID, method string, re
 // DataBytes counts nothing, because this network carries whole messages.
 func (e *wireEnd) DataBytes(ident.MemberID) (sent, arrived uint64) { return 0, 0 }
 
+// RoundTrip implements node.Transport. It is not measured.
+func (e *wireEnd) RoundTrip(ident.MemberID) time.Duration { return 0 }
+
 func (e *wireEnd) Active(id ident.MemberID) (time.Time, bool)        { return time.Time{}, e.w.end(id) != nil }
 func (e *wireEnd) Hello(ident.MemberID) (h transport.Hello, ok bool) { return h, false }
 

@@ -274,6 +274,9 @@ func (p *port) unreachable(l *link, id ident.MemberID) {
 // DataBytes counts nothing, because this network carries whole messages.
 func (p *port) DataBytes(ident.MemberID) (sent, arrived uint64) { return 0, 0 }
 
+// RoundTrip implements node.Transport. It is not measured.
+func (p *port) RoundTrip(ident.MemberID) time.Duration { return 0 }
+
 // Active reports whether a peer is connected in both directions, and since when.
 func (p *port) Active(id ident.MemberID) (since time.Time, ok bool) {
 	to := p.n.w.hostOf(id)

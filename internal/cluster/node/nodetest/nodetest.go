@@ -172,6 +172,9 @@ func (e *Endpoint) Call(context.Context, ident.MemberID, string, []byte) ([]byte
 // DataBytes counts nothing, because this network carries whole messages.
 func (e *Endpoint) DataBytes(ident.MemberID) (sent, arrived uint64) { return 0, 0 }
 
+// RoundTrip implements node.Transport. It is not measured.
+func (e *Endpoint) RoundTrip(ident.MemberID) time.Duration { return 0 }
+
 // Active reports whether the other member has joined and is not cut off.
 func (e *Endpoint) Active(id ident.MemberID) (since time.Time, ok bool) {
 	e.Net.Mu.Lock()

@@ -141,6 +141,9 @@ func summarize(f *facts) *Summary {
 	if pinned := describePinned(members); pinned != "" {
 		s.Facts = append(s.Facts, Fact{"Pinned space", pinned})
 	}
+	if far := f.describeFarLeader(); far != "" {
+		s.Facts = append(s.Facts, Fact{"Far leader", far})
+	}
 	for i := range s.Facts {
 		s.Facts[i].Text = shell.Text(s.Facts[i].Text)
 	}
