@@ -17,6 +17,11 @@ type work struct {
 }
 
 var works = map[string]work{
+	"bulk-10k":   {prepare: bulk(10_000), unpaced: true},
+	"bulk-100k":  {prepare: bulk(100_000), unpaced: true},
+	"far-client": {prepare: farClient, unpaced: true},
+	"readers":    {prepare: readers},
+
 	"kubernetes": {prepare: kubernetes},
 	"patroni":    {prepare: patroni},
 	"registry":   {prepare: registry},
