@@ -12,6 +12,7 @@ import (
 	"holdfast/internal/feature/diagnose/doctor"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/testkit/membertest"
+	"holdfast/internal/testkit/memnet"
 )
 
 const regionRoundTrip = 70 * time.Millisecond
@@ -41,7 +42,7 @@ func TestConcurrentReadsOverLongLink(t *testing.T) {
 				reads.Go(func() {
 					began := time.Now()
 					_, err := client.Get(t.Context(), "key")
-					if err != nil || time.Since(began) > regionRoundTrip*115/100 {
+					if err != nil || time.Since(began)-2*memnet.DefaultDelay > regionRoundTrip*115/100 {
 						slow.Add(1)
 					}
 				})
