@@ -17,8 +17,9 @@ type work struct {
 }
 
 var works = map[string]work{
-	"bulk-10k":   {prepare: bulk(10_000), unpaced: true},
-	"bulk-100k":  {prepare: bulk(100_000), unpaced: true},
+	"bulk-3k":    {prepare: bulk(3000, 500), unpaced: true},
+	"bulk-100k":  {prepare: bulk(100_000, 50), unpaced: true},
+	"bulk-1m":    {prepare: bulk(1_000_000, 6), unpaced: true},
 	"far-client": {prepare: farClient, unpaced: true},
 	"readers":    {prepare: readers},
 

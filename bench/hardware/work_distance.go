@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"math"
 	"sync"
 	"time"
 
@@ -20,9 +21,9 @@ func incompressible(size int) string {
 	return string(value)
 }
 
-// bulk returns a work that loads 30 MB through a follower again and again, with 5 MB under way.
-func bulk(valueBytes int) func(context.Context, *load) (func(), error) {
-	const putsOfWriter, underWay = 6, 5_000_000
+// bulk returns a work that loads about 30 MB through a follower again and again.
+func bulk(valueBytes, parallel int) func(context.Context, *load) (func(), error) {
+	putsOfWriter := int(math.Round(30e6 / float64(valueBytes*parallel)))
 	return func(ctx context.Context, l *load) (func(), error) {
 		clients, err := l.connectAll(ctx, 2)
 		if err != nil {
@@ -30,7 +31,7 @@ func bulk(valueBytes int) func(context.Context, *load) (func(), error) {
 		}
 		loadOnce := func() error {
 			var writers sync.WaitGroup
-			errs := make([]error, underWay/valueBytes)
+			errs := make([]error, parallel)
 			for w := range errs {
 				writers.Go(func() {
 					for n := 0; n < putsOfWriter && errs[w] == nil; n++ {

@@ -112,8 +112,8 @@ func TestFreeLocksOverLongLink(t *testing.T) {
 			time.Sleep(time.Second)
 			took := timeOnNewConnections(t, m, 50, 0,
 				func(i int) clientv3.Op { return lockTxn(fmt.Sprint(m.Name, "-", i)) })
-			// A follower may gather the last commands until its next tick.
-			if trips := float64(slices.Max(took)) / float64(roundTrip); trips > float64(hops)+1.6 {
+			// A follower may gather the last commands for 20 ms.
+			if trips := float64(slices.Max(took)) / float64(roundTrip); trips > float64(hops)+1.3 {
 				t.Errorf("%d hops from the leader, the locks took %.1f round trips", hops, trips)
 			}
 		}

@@ -22,6 +22,14 @@ const (
 	maxForwardedBytes = maxLaneBytes / 2
 )
 
+func belowForwardLimits(count, bytes int) bool {
+	return count < maxForwarded && bytes < maxForwardedBytes
+}
+
+// forwardBytes is about the size of a batch. The leader takes a batch only when it has arrived whole. With small ones,
+// it replicates the first while the next are still on a slow link.
+const forwardBytes = 128 << 10
+
 // forwarding is the state of a follower's forwards to the leader.
 type forwarding struct {
 	number    uint64         // number of the last forward
@@ -47,14 +55,21 @@ func (l *loopState) forward() {
 	if f.refusedBy == leader && f.refusedTerm == term && l.node.now() < f.resumeAt || !l.resend() {
 		return
 	}
-	for {
+	for due := 0; ; due -= len(l.batch) { // what the pacer has let go may take several batches
 		bound, bytes, waiting := l.node.queue.inFlight()
 		if waiting == 0 {
 			return
 		}
-		if l.pacer.mayForward(l.node.now(), waiting, bound, bytes) {
-			l.batch = l.node.queue.take(l.batch[:0], packBytes, term)
+		now := l.node.now()
+		if l.pacer.mayForward(now, waiting, bound, bytes) {
+			due = waiting
+		}
+		if due > 0 && belowForwardLimits(bound, bytes) {
+			l.batch = l.node.queue.take(l.batch[:0], forwardBytes, term)
 		} else {
+			if gathered := l.pacer.lastForward + packWait; gathered > now {
+				l.wakeBy(gathered) // over a long link, no answer wakes the loop by then
+			}
 			l.batch = l.node.queue.takePriority(l.batch[:0], packBytes, term)
 		}
 		if l.batch = l.dropLeaderChanges(l.batch, term); len(l.batch) == 0 {

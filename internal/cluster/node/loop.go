@@ -12,8 +12,8 @@ package node
 //	5  ask for a read index on behalf of all reads that wait, dispatch again, and answer the reads
 //	   whose index is applied
 //
-// The next turn begins with a tick, at the end of a gap between entries or read indexes, when held pre-votes are due,
-// or when another goroutine signals Node.loop.
+// The next turn begins with a tick, at the end of a gap (wakeBy), when held pre-votes are due, or when
+// another goroutine signals Node.loop.
 
 import (
 	"errors"
@@ -53,7 +53,7 @@ type loopState struct {
 	outgoing       []transport.Message // messages for the transport; see sendMessages
 
 	pacer   pacer
-	gapOver Timer         // wakes the loop when the next entry or request for a read index is due
+	gapOver Timer         // wakes the loop when the next entry, forward or request for a read index is due
 	gapEnds time.Duration // the time for which gapOver is set; 0 if it is not
 
 	forwarding       forwarding

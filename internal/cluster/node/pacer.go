@@ -55,10 +55,10 @@ func (p *pacer) packed(now time.Duration, commands int) {
 func (p *pacer) mayLogTime(now time.Duration) bool { return now-p.lastEntry >= timeInterval }
 
 // mayForward reports whether a follower forwards its waiting commands now, while others are in flight. New commands
-// gather until they are half as many. That delays nothing for long, because the answers to the others wake the loop.
+// gather until they are half as many, for at most packWait.
 func (p *pacer) mayForward(now time.Duration, waiting, inFlight, inFlightBytes int) bool {
 	gathers := waiting*2 < inFlight && now-p.lastForward < packWait
-	return !gathers && inFlight < maxForwarded && inFlightBytes < maxForwardedBytes
+	return !gathers && belowForwardLimits(inFlight, inFlightBytes)
 }
 
 // mayPostponeCommit reports whether a sole voter saves a write: a new commit index waits for the next append or tick.
