@@ -33,7 +33,7 @@ type peerListener struct{ net.Listener }
 
 func (l peerListener) Accept() (net.Conn, error) {
 	conn, err := l.Listener.Accept()
-	retransmitSooner(conn)
+	retransmitSooner(conn, false) // members send their entries over the connections that they open
 	return conn, err
 }
 

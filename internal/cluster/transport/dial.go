@@ -79,7 +79,7 @@ func (t *Transport) dialURL(ctx context.Context, id ident.MemberID, peerURL stri
 func (t *Transport) exchangeHellos(ctx context.Context, peerURL string, h hello) (net.Conn, helloReply, error) {
 	attempt, cancel := context.WithTimeout(ctx, t.limits.DialTimeout)
 	defer cancel()
-	conn, err := t.connect(attempt, peerURL)
+	conn, err := t.connect(attempt, peerURL, h.class)
 	if err != nil {
 		return nil, helloReply{}, err
 	}
@@ -109,7 +109,7 @@ func handshake(conn net.Conn, h hello) (helloReply, error) {
 }
 
 // connect opens a connection to a URL, with TLS if the URL's scheme asks for it.
-func (t *Transport) connect(ctx context.Context, peerURL string) (net.Conn, error) {
+func (t *Transport) connect(ctx context.Context, peerURL string, class Class) (net.Conn, error) {
 	u, err := url.Parse(peerURL)
 	if err != nil {
 		return nil, fmt.Errorf("the peer URL %q is not understood: %w", peerURL, err)
@@ -133,7 +133,7 @@ func (t *Transport) connect(ctx context.Context, peerURL string) (net.Conn, erro
 	if err != nil {
 		return nil, fmt.Errorf("connect to %s: %w", peerURL, err)
 	}
-	retransmitSooner(conn)
+	retransmitSooner(conn, class == ClassData)
 	if config == nil {
 		return conn, nil
 	}

@@ -5,4 +5,4 @@ package transport
 import "net"
 
 // retransmitSooner does nothing, because only Linux has the options.
-func retransmitSooner(net.Conn) {}
+func retransmitSooner(net.Conn, bool) {}
