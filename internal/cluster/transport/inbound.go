@@ -32,7 +32,8 @@ type inbound struct {
 	canReverse bool          // the peer opens connections for this member on request
 	ended      chan struct{} // closed when all frames of the connection have been handled
 
-	writing sync.Mutex // held while a frame is written
+	// writing is full while a frame is written. A wait for a mutex would stop the virtual time of tests.
+	writing chan struct{}
 }
 
 // readTimeout returns the read timeout for connections that a peer has opened. The peer probes more
@@ -41,8 +42,8 @@ func (t *Transport) readTimeout() time.Duration { return 6 * t.limits.DeadAfter 
 
 // writeFrame writes a frame. If the peer does not read it in time, the connection is closed.
 func (in *inbound) writeFrame(b []byte) error {
-	in.writing.Lock()
-	defer in.writing.Unlock()
+	in.writing <- struct{}{}
+	defer func() { <-in.writing }()
 	n, err := writeAll(in.conn, b, in.t.limits.WriteTimeout)
 	in.p.metrics.sentBytes.Add(float64(n))
 	if err != nil {
@@ -55,7 +56,8 @@ func (in *inbound) writeFrame(b []byte) error {
 // an older connection of the same peer and class (urgent, data, calls or
 // snapshot), so that messages stay in order.
 func (t *Transport) serve(conn net.Conn, h hello, p *peer) {
-	in := &inbound{t: t, p: p, conn: conn, class: h.class, canReverse: h.canReverse, ended: make(chan struct{})}
+	in := &inbound{t: t, p: p, conn: conn, class: h.class, canReverse: h.canReverse,
+		ended: make(chan struct{}), writing: make(chan struct{}, 1)}
 	key := inboundKey{h.from, h.class}
 	t.mu.Lock()
 	if t.mu.closed {
@@ -166,8 +168,8 @@ func (in *inbound) answerProbe(body []byte) error {
 	if decodeNumbers(body, &number) != nil {
 		return fmt.Errorf("%w: a probe of %d bytes", errFrame, len(body))
 	}
-	in.writing.Lock()
-	defer in.writing.Unlock()
+	in.writing <- struct{}{}
+	defer func() { <-in.writing }()
 	n, err := writeAll(in.conn, numbersFrame(frameProbeAnswer, number, uint64(in.t.config.Wall().UnixNano())), in.t.limits.WriteTimeout)
 	in.p.metrics.sentBytes.Add(float64(n))
 	if errors.Is(err, os.ErrDeadlineExceeded) {
