@@ -87,7 +87,7 @@ func BenchmarkEncode(b *testing.B) {
 func BenchmarkDecode(b *testing.B) {
 	m := appendOf(1, 2, 1000, make([]byte, kib))
 	body := appendMessage(nil, &m, 1)
-	d := messagesDecoder{1, 2, true}
+	d := decoder(true)
 	b.ReportAllocs()
 	for b.Loop() {
 		if _, err := d.decode(body); err != nil {

@@ -86,7 +86,7 @@ func TestMessagesRoundTrip(t *testing.T) {
 		if err != nil || frameKind != frameMessages {
 			t.Fatal(frameKind, err)
 		}
-		got, err := messagesDecoder{1, 2, steady}.decode(body)
+		got, err := decoder(steady).decode(body)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -119,7 +119,13 @@ func golden(t testing.TB) map[string][]byte {
 	existing.Existing = true
 	lower := versions
 	lower.Priority = -1
+	deltas := lower
+	deltas.Reports, deltas.Deltas = true, true
 	return map[string][]byte{
+		"hello-deltas":   hello{min: 1, max: 1, class: ClassUrgent, from: 1, to: 2, versions: deltas}.encode(),
+		"welcome-deltas": helloReply{protocol: 1, min: 1, max: 1, member: 2, versions: deltas}.encode(),
+		"deltas":         deltaFrame(),
+
 		"hello-priority":   hello{min: 1, max: 1, class: ClassData, cluster: testCluster, from: 1, to: 2, versions: lower}.encode(),
 		"welcome-priority": helloReply{status: statusAccepted, protocol: 1, min: 1, max: 1, cluster: testCluster, member: 2, versions: lower}.encode(),
 		"hello-existing":   hello{min: 1, max: 1, class: ClassData, cluster: testCluster, from: 1, to: 2, versions: existing}.encode(),
@@ -179,12 +185,12 @@ func TestGoldenFrames(t *testing.T) {
 			t.Errorf("%s is encoded as\n%x\nwant\n%x", name, b, want)
 		}
 		switch name {
-		case "hello", "hello-priority", "hello-told", "hello-existing":
+		case "hello", "hello-priority", "hello-told", "hello-existing", "hello-deltas":
 			h, err := readHello(bytes.NewReader(want))
 			if err != nil || !bytes.Equal(h.encode(), want) {
 				t.Errorf("%s: %+v, %v", name, h, err)
 			}
-		case "welcome", "welcome-priority", "welcome-told", "welcome-existing":
+		case "welcome", "welcome-priority", "welcome-told", "welcome-existing", "welcome-deltas":
 			body, err := readSealed(bytes.NewReader(want))
 			if err != nil {
 				t.Fatal(err)
@@ -249,7 +255,7 @@ func TestHostileMessages(t *testing.T) {
 		{[]byte{byte(KindRaft), byte(raftpb.MsgApp), 0x80, 8, 1, 0x40}, "an entry with the flags"},
 		{[]byte{byte(KindRaft), byte(raftpb.MsgApp), 0x80, 8, 1, entryHasType | 3}, "an entry with the flags"},
 	} {
-		if _, err := (messagesDecoder{1, 2, true}).decode(c.body); !errors.Is(err, errFrame) || !strings.Contains(err.Error(), c.want) {
+		if _, err := decoder(true).decode(c.body); !errors.Is(err, errFrame) || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%x: %v, want %q", c.body, err, c.want)
 		}
 	}
@@ -308,14 +314,14 @@ func FuzzMessages(f *testing.F) {
 	}
 	f.Add(encode(examples())[frameHeaderBytes:])
 	f.Fuzz(func(t *testing.T, body []byte) {
-		ms, err := messagesDecoder{1, 2, true}.decode(body)
+		ms, err := decoder(true).decode(body)
 		if err != nil {
 			if !errors.Is(err, errFrame) {
 				t.Fatal(err)
 			}
 			return
 		}
-		again, err := messagesDecoder{1, 2, false}.decode(encode(ms)[frameHeaderBytes:])
+		again, err := decoder(false).decode(encode(ms)[frameHeaderBytes:])
 		if err != nil || len(again) != len(ms) {
 			t.Fatal(len(again), len(ms), err)
 		}
@@ -366,4 +372,9 @@ func FuzzHello(f *testing.F) {
 		_, _, _, _ = decodeChunk(body)
 		_ = decodeNumbers(body, new(uint64), new(uint64))
 	})
+}
+
+// decoder returns the decoder of a new connection from member 1 to member 2.
+func decoder(zeroCopy bool) *messagesDecoder {
+	return &messagesDecoder{from: 1, to: 2, zeroCopy: zeroCopy}
 }

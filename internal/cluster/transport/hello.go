@@ -56,6 +56,9 @@ const (
 	helloEmpty    // Hello.BeganEmpty; also a flag of a helloReply
 )
 
+// helloDeltas is Hello.Deltas in the second byte of flags, which a hello and a helloReply have if it is not zero.
+const helloDeltas = 1
+
 // status is the answer to a hello.
 type status uint8
 
@@ -121,6 +124,9 @@ func (h Hello) appendFlags(b []byte, others byte) []byte {
 	if h.Priority != 0 {
 		b = append(b, byte(h.Priority))
 	}
+	if h.Reports && h.Deltas {
+		b = append(b, helloDeltas)
+	}
 	return b
 }
 
@@ -131,6 +137,9 @@ func (h *Hello) readFlags(d *codec.Reader) byte {
 	h.Restored, h.BeganEmpty = flags&helloRestored != 0, flags&helloEmpty != 0
 	if flags&helloPriority != 0 {
 		h.Priority = int8(d.Byte())
+	}
+	if d.Left() > 0 {
+		h.Deltas = d.Byte()&helloDeltas != 0 && h.Reports
 	}
 	return flags
 }

@@ -73,7 +73,11 @@ func (l *messageLink) fill(b []byte) []byte {
 			b, start = appendFrame(b, frameMessages)
 			entries = n
 		}
-		b = appendMessage(b, m, l.p.t.self)
+		if m.Kind == KindHealth && l.base != nil {
+			b = l.base.appendReport(b, m.Payload)
+		} else {
+			b = appendMessage(b, m, l.p.t.self)
+		}
 	}
 	endFrame(b, start)
 	l.closeFrame(len(l.group), len(b)-before)

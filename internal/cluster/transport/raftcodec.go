@@ -136,15 +136,16 @@ func appendEntry(b []byte, e *raftpb.Entry) []byte {
 	return b
 }
 
-// messagesDecoder decodes frames of messages from one member to another.
+// messagesDecoder decodes the frames of messages of one connection, in order.
 type messagesDecoder struct {
 	from, to ident.MemberID
 	// zeroCopy is true if bodies are not reused. Then messages refer to the body instead of copies.
 	zeroCopy bool
+	base     deltaBase
 }
 
 // decode returns the messages of a body, or an error that wraps errFrame.
-func (md messagesDecoder) decode(body []byte) ([]Message, error) {
+func (md *messagesDecoder) decode(body []byte) ([]Message, error) {
 	d := new(codec.NewReader(body))
 	var ms []Message
 	entries := 0
@@ -159,8 +160,16 @@ func (md messagesDecoder) decode(body []byte) ([]Message, error) {
 			if m.Raft, err = md.raft(d, &entries); err != nil {
 				return nil, err
 			}
-		case KindForward, KindRefused, KindDigest, KindHealth:
+		case KindForward, KindRefused, KindDigest:
 			m.Payload = md.keep(d.Span())
+		case KindHealth:
+			m.Payload = md.keep(d.Span())
+			md.base.remember(m.Payload)
+		case kindHealthDelta:
+			m.Kind = KindHealth
+			if m.Payload, err = md.base.apply(d.Span()); err != nil {
+				return nil, err
+			}
 		default:
 			return nil, fmt.Errorf("%w: a message of the unknown kind %d", errFrame, m.Kind)
 		}
@@ -173,7 +182,7 @@ func (md messagesDecoder) decode(body []byte) ([]Message, error) {
 }
 
 // keep returns bytes of the body that a message may keep: b itself, or a copy if the body is reused.
-func (md messagesDecoder) keep(b []byte) []byte {
+func (md *messagesDecoder) keep(b []byte) []byte {
 	if md.zeroCopy {
 		return b
 	}
@@ -195,7 +204,7 @@ type raftEntry struct {
 }
 
 // raft reads what appendRaft writes. entries counts the Raft entries of the whole frame.
-func (md messagesDecoder) raft(d *codec.Reader, entries *int) (*raftpb.Message, error) {
+func (md *messagesDecoder) raft(d *codec.Reader, entries *int) (*raftpb.Message, error) {
 	r := &raftMessage{to: uint64(md.to), from: uint64(md.from)}
 	m := &r.m
 	r.t = raftpb.MessageType(d.Byte())
@@ -245,7 +254,7 @@ func (md messagesDecoder) raft(d *codec.Reader, entries *int) (*raftpb.Message, 
 const entriesBlock = 256
 
 // entries reads the entries of one message. It allocates them in blocks, so that a wrong count costs little memory.
-func (md messagesDecoder) entries(d *codec.Reader, entries *int) ([]*raftpb.Entry, error) {
+func (md *messagesDecoder) entries(d *codec.Reader, entries *int) ([]*raftpb.Entry, error) {
 	count := d.Uvarint()
 	if count > uint64(maxFrameEntries-*entries) || count > uint64(d.Left()) {
 		return nil, fmt.Errorf("%w: %d entries, which is more than fit", errFrame, count)
@@ -268,7 +277,7 @@ func (md messagesDecoder) entries(d *codec.Reader, entries *int) ([]*raftpb.Entr
 }
 
 // entry reads what appendEntry writes into r. It refuses unknown flags and types.
-func (md messagesDecoder) entry(d *codec.Reader, r *raftEntry) error {
+func (md *messagesDecoder) entry(d *codec.Reader, r *raftEntry) error {
 	flags := d.Byte()
 	if flags&^knownEntryFlags != 0 || flags&entryHasType == 0 && flags&entryType != 0 || flags&entryType == entryType {
 		return fmt.Errorf("%w: an entry with the flags %#x", errFrame, flags)
