@@ -368,7 +368,7 @@ func (m *Member) openData() (err error) {
 func (m *Member) openDir() error {
 	c, fs := m.config, m.o.FS
 	dir, err := datadir.Open(fs, c.DataDir, datadir.Options{
-		StrictPermissions: c.StrictPermissions, Nested: c.AsEtcd(), WALDir: c.WALDir,
+		StrictPermissions: c.StrictPermissions, Nested: c.AsEtcd(), WALDir: c.WALDir, NoSync: c.UnsafeNoFsync,
 		Keys: datadir.KeyOptions{Ring: m.o.Keys, Plain: !c.EncryptDataDir, EmptyFlag: c.EmptyKeyFlag(), Retry: m.o.AwaitKey}, ScratchDir: c.ScratchDir,
 	})
 	if err != nil {

@@ -11,6 +11,7 @@
 //	INITIALISING   only during the creation: what to remove if it is interrupted
 //	RESTORING      only during a restore, or after an interrupted one: a member does not start
 //	RESTORED       only if a restore has made the directory
+//	UNSYNCED       from a start with Options.NoSync until one without it has synced all files
 //	FORCED         from the start with which the member became a cluster of its own until the next normal start
 //	QUARANTINE     only while the current store is known to be wrong, with the reason (see Quarantine)
 //	INCARNATIONS   known incarnations of the other members
@@ -139,7 +140,7 @@ const (
 
 // sealedNames are the text files of the directory. Each is written through a temporary file.
 var sealedNames = []string{formatName, keysName, storeName, markerName, restoringName, forcedName, quarantineName, incarnationsName, disownedName, newClusterName, walDirName,
-	divergedName, noSpaceName, restoredName,
+	divergedName, noSpaceName, restoredName, unsyncedName,
 	pledgeName, WitnessName, RefusalName, servedName, removingName, memberName}
 
 // Options are the settings for opening a directory.
@@ -154,6 +155,9 @@ type Options struct {
 	// Restoring creates the directory for a member that exists elsewhere. After an interruption, only another restore
 	// can create it again. Otherwise the directory would be taken for that of a new member.
 	Restoring bool
+	// NoSync turns off the syncs of all files in the directory, if it is on a real disk. Until the next Open without
+	// it, the invariants hold after a kill, but not after a power cut.
+	NoSync bool
 	// Nested gives a new directory the nested layout. An existing one keeps its layout.
 	Nested bool
 	// WALDir, if not empty, is the directory in which a new member keeps its log.

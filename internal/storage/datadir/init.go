@@ -28,6 +28,9 @@ func (d *Dir) Init(id ident.Identity, name string, makeBoth func(logDir, storeDi
 	if err := directory.MakeDir(d.fs, d.path); err != nil {
 		return fmt.Errorf("make the data directory %s: %w", d.path, err)
 	}
+	if err := d.applySyncOption(); err != nil {
+		return err
+	}
 	// If somebody has removed only the data, these files are not about the new member.
 	stale := []string{disownedName, divergedName, RefusalName, servedName, incarnationsName, newClusterName, walDirName,
 		restoredName}

@@ -53,6 +53,9 @@ func Open(fs vfs.FS, path string, options Options) (*Dir, error) {
 	if err = d.load(); err == nil && d.fresh {
 		err = d.makeKey()
 	}
+	if err == nil && !d.fresh && !options.ReadOnly { // Init does it for a fresh directory, which may stay empty
+		err = d.applySyncOption()
+	}
 	if err == nil {
 		err = d.openScratch()
 	}

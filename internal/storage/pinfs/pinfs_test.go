@@ -203,3 +203,22 @@ func TestFile(t *testing.T) {
 		t.Errorf("%d bytes in %d blocks; SyncTo gives %v", s.Size, s.Blocks, whole)
 	}
 }
+
+// Only the named directory goes without syncs. A sync of a closed file fails if it is attempted.
+func TestSkipSyncs(t *testing.T) {
+	disk, dir := pinned(t)
+	for _, skipped := range []string{dir, ""} {
+		disk.SkipSyncs(skipped)
+		for name, want := range map[string]bool{dir + "/table": skipped == "", dir + "-backup": true} {
+			f, err := disk.Create(name, vfs.WriteCategoryUnspecified)
+			must(t, err)
+			must(t, f.Close())
+			_, err = f.SyncTo(1)
+			for _, err := range []error{err, f.Sync(), f.SyncData()} {
+				if synced := err != nil; synced != want {
+					t.Errorf("without syncs in %q, %s is synced: %v", skipped, name, synced)
+				}
+			}
+		}
+	}
+}

@@ -24,6 +24,7 @@ type FS struct {
 	mu struct {
 		sync.Mutex                     // never held while the disk is read or written
 		pins       map[string]*os.File // by their clean paths
+		unsynced   string              // see SkipSyncs
 	}
 }
 

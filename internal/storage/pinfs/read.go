@@ -51,6 +51,9 @@ func (fs *FS) open(name string, flag int, options ...vfs.OpenOption) (vfs.File, 
 	for _, o := range options {
 		o.Apply(file{f})
 	}
+	if fs.skipsSyncs(name) {
+		return unsyncedFile{file{f}}, nil
+	}
 	return file{f}, nil
 }
 
