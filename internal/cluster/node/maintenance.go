@@ -104,7 +104,7 @@ func (m maintenance) sweep() error {
 	if n.Damaged() {
 		return nil // the store that replaces this one has its own sweeper
 	}
-	if n.Sweeping != nil {
+	if n.Sweeping != nil && m.KV.Compacted() > 0 { // a new member has nothing to delete
 		defer n.Sweeping()()
 	}
 	started, goal := n.now(), m.KV.Compacted()

@@ -13,7 +13,7 @@ import (
 )
 
 // Config.Sweeping is called when the deletion after a compaction begins, and its result when it
-// ends.
+// ends. The start of a new member does not call it.
 func TestSweepingIsTold(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		var begun, ended atomic.Int64
@@ -28,12 +28,11 @@ func TestSweepingIsTold(t *testing.T) {
 			write(t, s, "k", fmt.Sprint(i))
 		}
 		synctest.Wait()
-		before := begun.Load()
 		reply, err := s.Propose(context.Background(), command.Command{Kind: command.KindCompact, Payload: command.AppendCompaction(nil, &command.Compaction{Revision: 4})})
 		check(t, errors.Join(err, reply.Err, s.WaitCompacted(context.Background(), 4)))
 		synctest.Wait()
-		if b, e := begun.Load(), ended.Load(); b != before+1 || e != b {
-			t.Errorf("one compaction: begun %d times instead of %d, ended %d times", b, before+1, e)
+		if b, e := begun.Load(), ended.Load(); b != 1 || e != b {
+			t.Errorf("one compaction: begun %d times instead of once, ended %d times", b, e)
 		}
 	})
 }
