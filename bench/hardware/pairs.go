@@ -24,6 +24,7 @@ var works = map[string]work{
 	"readers":    {prepare: readers},
 
 	"kubernetes": {prepare: kubernetes},
+	"idle":       {prepare: idle},
 	"patroni":    {prepare: patroni},
 	"registry":   {prepare: registry},
 	"locks":      {prepare: locks},
