@@ -32,6 +32,8 @@ type monitor struct {
 	shrinker    shrinker
 	rewriting   atomic.Pointer[rewriting] // nil unless a rewrite is under way
 
+	memTableBytes uint64 // Options.MemTableBytes
+
 	blobs        atomic.Bool   // large values go into blob files
 	blobBytes    atomic.Uint64 // in use in all blob files, at the last call of DB.Measure
 	maxBlobDepth int           // with up to this depth, the files of a scan stay open

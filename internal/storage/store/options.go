@@ -85,6 +85,7 @@ func pebbleOptions(fs vfs.FS, o Options, a *monitor) *pebble.Options {
 	a.disk.fs, a.disk.levelBytes, a.disk.postpone = fs, uint64(o.LevelBytes), o.Postpone
 	a.disk.reserveBytes = max(o.ReserveBytes, reserveLevels*a.disk.levelBytes)
 	a.spans.disk, a.spans.bytes = &a.disk, uint64(o.LevelBytes)/2
+	a.memTableBytes = o.MemTableBytes
 	a.maxBlobDepth = max(o.MaxOpenFiles/2, minBlobDepth)
 	p := &pebble.Options{
 		FS:                          &guardedFS{fs, a},

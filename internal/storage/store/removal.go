@@ -112,7 +112,8 @@ func (r *Removal) Commit(ctx context.Context) (err error) {
 		return err
 	}
 	// With many full memtables Pebble would make writers wait until these are flushed, and forever if the flush fails.
-	if r.db.Debt().NearStall() {
+	// Here it counts the memtables, however small they are.
+	if r.db.Debt().NearStall() || r.db.Metrics().MemTable.Count >= manyMemtables {
 		if err := r.db.Flush(); err != nil {
 			return err
 		}

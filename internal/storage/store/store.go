@@ -252,7 +252,7 @@ func (db *DB) Flushes() uint64 { return db.monitor.flushes.Load() }
 
 // Debt is Pebble's backlog of flushes, compactions and file removals.
 type Debt struct {
-	Memtables    int64  // in memory, with the one that is being filled
+	Memtables    int64  // how many of full size their memory equals; the first ones after a start are small
 	Sublevels    int32  // of level 0; a read looks into each of them
 	Obsolete     uint64 // bytes of tables that are no longer needed
 	LowDiskSpace bool   // merges may need the disk space of those tables
@@ -262,24 +262,27 @@ type Debt struct {
 }
 
 // Debt returns Pebble's backlog. Before the first flush Pebble does not know the number of sublevels in level 0, so
-// Debt assumes the worst: the number at which writes wait.
+// Debt assumes the worst: one for each table, up to the number at which writes wait.
 func (db *DB) Debt() Debt {
 	m := db.Metrics()
 	d := Debt{
-		Memtables:    m.MemTable.Count,
+		Memtables:    int64(m.MemTable.Size / db.monitor.memTableBytes),
 		Sublevels:    m.Levels[0].Sublevels,
 		Obsolete:     m.Table.ObsoleteSize + m.BlobFiles.ObsoleteSize,
 		LowDiskSpace: db.monitor.disk.scarce(),
 	}
 	if db.Flushes() == 0 {
-		d.Sublevels = l0StopWrites
+		d.Sublevels = int32(min(m.Levels[0].TablesCount, l0StopWrites))
 	}
 	return d
 }
 
+// manyMemtables is two less than the number at which writes wait.
+const manyMemtables = 4
+
 // NearStall reports whether Pebble may soon stall writes. That is so if two full memtables wait behind the one being
 // flushed, or if level 0 has three quarters of the sublevels at which writes stop.
-func (d Debt) NearStall() bool { return d.Memtables >= 4 || d.Sublevels > l0StopWrites/4*3 }
+func (d Debt) NearStall() bool { return d.Memtables >= manyMemtables || d.Sublevels > l0StopWrites/4*3 }
 
 // Usage returns the size of the store on disk in bytes, including obsolete files that are not removed yet.
 func (db *DB) Usage() uint64 { return db.usage(db.Metrics()) }

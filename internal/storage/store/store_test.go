@@ -328,6 +328,21 @@ func TestUnhurried(t *testing.T) {
 	}
 }
 
+// The small memtables with which a store begins are no sign of a stall, and neither is the lack of a first flush.
+func TestNewStoreIsNotLate(t *testing.T) {
+	fs, id := vfs.NewMem(), ident.Identity{Cluster: 1, Member: 1, Incarnation: 1}
+	mustAll(t, Create(fs, "store", id, nil))
+	db, err := Open(fs, "store", id, Options{})
+	mustAll(t, err)
+	for db.Metrics().MemTable.Count < manyMemtables {
+		mustAll(t, db.Set(removalMark, make([]byte, 64<<10), pebble.NoSync))
+	}
+	if debt := db.Debt(); debt.NearStall() {
+		t.Errorf("%+v is near a stall", debt)
+	}
+	mustAll(t, db.Close(false))
+}
+
 // Late flushes and late compactions each make the debt urgent. Obsolete tables do not, because no
 // write waits for their removal.
 func TestLate(t *testing.T) {
