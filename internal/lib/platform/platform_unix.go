@@ -76,6 +76,9 @@ func SameDevice(a, b fs.FileInfo) bool { return statOf(a).Dev == statOf(b).Dev }
 // SameFile is like os.SameFile, but also takes the results of a vfs.FS. It is true for files in memory.
 func SameFile(a, b fs.FileInfo) bool { return SameDevice(a, b) && statOf(a).Ino == statOf(b).Ino }
 
+// AllocatedBytes returns how much disk space a file has. It is 0 for a file in memory.
+func AllocatedBytes(info fs.FileInfo) int64 { return statOf(info).Blocks * 512 }
+
 // statOf returns what the system knows about a file, which is all zeros for one in memory.
 func statOf(info fs.FileInfo) *syscall.Stat_t {
 	if s, ok := info.Sys().(*syscall.Stat_t); ok {

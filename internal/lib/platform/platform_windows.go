@@ -24,6 +24,9 @@ func UnlinkedSize(Descriptor) int64 { return 0 }
 // ReleasePreallocated does nothing, because no space is reserved for files.
 func ReleasePreallocated(func() uintptr) error { return nil }
 
+// AllocatedBytes returns 0, because no space is reserved for files.
+func AllocatedBytes(fs.FileInfo) int64 { return 0 }
+
 // LacksInodes reports that the number of files is not limited.
 func LacksInodes(string, uint64) bool { return false }
 

@@ -49,7 +49,7 @@ func (i *fileInfo) Mode() os.FileMode {
 
 // Sys has the fields that package platform reads.
 func (i *fileInfo) Sys() any {
-	return &syscall.Stat_t{Dev: i.stat.Dev, Ino: i.stat.Ino, Uid: i.stat.Uid, Gid: i.stat.Gid}
+	return &syscall.Stat_t{Dev: i.stat.Dev, Ino: i.stat.Ino, Uid: i.stat.Uid, Gid: i.stat.Gid, Blocks: i.stat.Blocks}
 }
 
 // DeviceID is always zero, because only Pebble can make another value. Use platform.SameDevice.

@@ -27,7 +27,11 @@ func TestPowerCuts(t *testing.T) {
 			fs := newHookFS()
 			a := newAuthor(seed)
 			create(t, fs, smallLog)
-			a.log = open(t, fs, ident.Position{}, smallLog)
+			o := smallLog
+			if o.allocates = seed%2 == 1; o.allocates {
+				o.SegmentBytes += diskBlock // so that zeros can go ahead
+			}
+			a.log = open(t, fs, ident.Position{}, o)
 			crashes := 0
 			rng := rand.New(rand.NewPCG(seed, 7))
 			fs.before = func(op, path string) {

@@ -21,9 +21,9 @@
 // # Files
 //
 // A directory contains segments, <sequence>.log with 16 hexadecimal digits, spare files, <number>.spare, and new.tmp or
-// ahead.tmp while a file is created. A segment is created with its full size, filled with zeros that are written.
-// Merely allocated blocks would not do, because the first write to such a block changes metadata. Old segments become
-// spares without being overwritten. So an append overwrites existing blocks, and fdatasync has no metadata to write.
+// ahead.tmp while a file is created. A segment is allocated with its full size. The first write to an allocated block
+// changes metadata, so zeros are written ahead of small appends (see zeroAhead). Old segments become spares without
+// being overwritten. So most appends overwrite existing blocks, and fdatasync has no metadata to write.
 // Bypassing the page cache (O_DIRECT, O_DSYNC) would save neither latency nor processor time. A write group is always
 // within one segment. A group that is larger than a segment gets a segment of its own size. All numbers are
 // little-endian.

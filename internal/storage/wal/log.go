@@ -10,6 +10,7 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 
 	"holdfast/internal/lib/codec"
+	"holdfast/internal/lib/directory"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/invariant"
 )
@@ -37,9 +38,12 @@ type Options struct {
 	NoSync bool
 	// Logf receives warnings; it may be nil.
 	Logf func(format string, args ...any)
+
+	allocates bool // files may have blocks that are allocated but not written, as on a real disk
 }
 
-func (o Options) withDefaults() Options {
+func (o Options) withDefaults(fs vfs.FS) Options {
+	o.allocates = o.allocates || directory.OnDisk(fs)
 	o.SegmentBytes = cmp.Or(o.SegmentBytes, defaultSegmentBytes)
 	o.SegmentBytes = (max(o.SegmentBytes, minSegmentBytes) + recordAlign - 1) &^ (recordAlign - 1)
 	o.CacheBytes = cmp.Or(o.CacheBytes, defaultCacheBytes)
@@ -78,6 +82,8 @@ type Log struct {
 	chunkEnd     int64  // offset for the next write of chunk
 	sealed       []byte // buffer for the encrypted data of an entry
 	sealedHead   []byte // buffer for what is authenticated with it
+
+	syncsWithoutZeros int // see syncsAfterLarge
 
 	mu struct {
 		sync.Mutex
@@ -270,6 +276,9 @@ func (l *Log) Sync() error {
 	}
 	if l.synced == l.end {
 		return nil
+	}
+	if err := l.zeroAhead(); err != nil {
+		return l.fail("prepare the next blocks of the log segment "+l.tail.path, err)
 	}
 	if err := l.syncFile(l.tail.file); err != nil {
 		return l.fail("sync the log segment "+l.tail.path, err)

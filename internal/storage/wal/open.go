@@ -19,7 +19,7 @@ import (
 // Create creates an empty log in dir, which begins after the entry start. It creates dir if necessary. Everything is
 // durable when it returns, including the new directories. If dir has a log, the error is ErrExists.
 func Create(fs vfs.FS, dir string, id ident.Identity, start ident.Position, o Options) error {
-	o = o.withDefaults()
+	o = o.withDefaults(fs)
 	if err := directory.MakeDir(fs, dir); err != nil {
 		return fmt.Errorf("make the log directory %s: %w", dir, err)
 	}
@@ -61,7 +61,7 @@ type Witness struct {
 // failed read or write. Open changes files only after it has read and accepted all of them. When it returns, the contents of the
 // log are durable. After an error, Open may be called again.
 func Open(fs vfs.FS, dir string, id ident.Identity, w Witness, o Options) (_ *Log, err error) {
-	l := &Log{fs: fs, dir: dir, id: id, opts: o.withDefaults()}
+	l := &Log{fs: fs, dir: dir, id: id, opts: o.withDefaults(fs)}
 	have, err := listFiles(fs, dir)
 	if err != nil {
 		return nil, err

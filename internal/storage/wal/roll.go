@@ -15,11 +15,11 @@ import (
 // A spare is a preallocated file of full size. A roll begins the next segment by writing a header into a spare and
 // renaming it. A group is what one Append writes. A segment's start is the entry before the first that it may contain.
 
-// spareStep is the number of bytes that MakeSpare writes before each sync.
+// spareStep is the number of bytes that MakeSpare writes before each sync, if it cannot allocate them.
 const spareStep = 1 << 20
 
 // PrepareSpare creates a spare segment if there is none, so that the next roll only renames a file.
-// It writes and syncs SegmentBytes, so call it when nothing else is waiting. If it fails, for
+// It may write and sync SegmentBytes, so call it when nothing else is waiting. If it fails, for
 // example because the disk is full, the log stays usable.
 func (l *Log) PrepareSpare() error {
 	if err := l.usable(); err != nil {

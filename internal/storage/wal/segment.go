@@ -1,7 +1,6 @@
 package wal
 
 import (
-	"cmp"
 	"crypto/cipher"
 	"encoding/binary"
 	"errors"
@@ -40,6 +39,8 @@ type segment struct {
 	seed uint32
 	aead cipher.AEAD // nil in a plain log, and for Inspect and Cut
 	base int64       // added to offsets in this segment, so that positions ascend through the whole log
+
+	written int64 // the blocks up to this offset need no zeros; see zeroAhead
 
 	// Guarded by Log.mu.
 	pins    int  // readers that use the file
@@ -99,7 +100,8 @@ func openSegment(fs vfs.FS, dir string, sequence uint64, write bool) (*segment, 
 	var f vfs.File
 	var err error
 	if write {
-		f, err = fs.OpenReadWrite(path, category)
+		// Linux would read the unused rest ahead into large units of its cache, which make appends slow; see zeros.
+		f, err = fs.OpenReadWrite(path, category, vfs.RandomReadsOption)
 	} else {
 		f, err = fs.Open(path)
 	}
@@ -139,46 +141,6 @@ func readHeader(f vfs.File, path string, sequence uint64) (*segment, error) {
 		return nil, &Corruption{path, info.Size(), fmt.Sprintf("the file ends here, but was made with %d bytes", h.size)}
 	}
 	return &segment{header: h, path: path, file: f, seed: checksumSeed(h.id.Incarnation, h.sequence)}, nil
-}
-
-// zeros is the contents of new files. It must not be changed. Linux may cache a file in units of the size of the
-// first writes, and then processes a whole unit for each small append. So the zeros are written in small pieces.
-var zeros [32 << 10]byte
-
-// fill writes zeros between two offsets.
-func fill(f vfs.File, from, to int64) error {
-	for from < to {
-		n := min(to-from, int64(len(zeros)))
-		if _, err := f.WriteAt(zeros[:n], from); err != nil {
-			return err
-		}
-		from += n
-	}
-	return nil
-}
-
-// makeFile creates a file with size bytes of zeros and syncs it. If it fails, it removes the file.
-// It syncs after each step bytes, because one large write would delay the syncs of the log.
-func (l *Log) makeFile(name string, size, step int64) (path string, err error) {
-	path = l.fs.PathJoin(l.dir, name)
-	if err := l.fs.Remove(path); err != nil && !oserror.IsNotExist(err) {
-		return "", err
-	}
-	f, err := l.fs.OpenReadWrite(path, category)
-	if err != nil {
-		return "", err
-	}
-	for from := int64(0); from < size && err == nil; from += step {
-		if err = fill(f, from, min(from+step, size)); err == nil {
-			err = l.syncFile(f)
-		}
-	}
-	err = cmp.Or(err, f.Close())
-	if err != nil {
-		_ = l.fs.Remove(path) // frees the space; the first error is reported
-		return "", err
-	}
-	return path, nil
 }
 
 // syncFile makes the data of the file durable.

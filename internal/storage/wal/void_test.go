@@ -39,7 +39,7 @@ func TestCutAfterALostReplacement(t *testing.T) {
 // openAsBefore opens a log like a version of Holdfast that kept the empty segment of lost entries.
 func openAsBefore(t *testing.T, fs vfs.FS) *Log {
 	t.Helper()
-	l := &Log{fs: fs, dir: testDir, id: testID, opts: smallLog.withDefaults()}
+	l := &Log{fs: fs, dir: testDir, id: testID, opts: smallLog.withDefaults(fs)}
 	have, err := listFiles(fs, testDir)
 	must(t, err)
 	older, err := l.openSegments(have.segments)
