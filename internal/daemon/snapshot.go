@@ -15,6 +15,7 @@ import (
 	"holdfast/internal/api/server"
 	"holdfast/internal/feature/migrate/etcdfile"
 	"holdfast/internal/lib/directory"
+	"holdfast/internal/lib/writeback"
 	"holdfast/internal/state/command"
 )
 
@@ -50,15 +51,42 @@ func (s *snapshotter) take(ctx context.Context) (server.SnapshotFile, error) {
 		return nil, err
 	}
 	defer s.turn.Release(1)
-	f, err := s.make(ctx)
+	s.made++
+	dir := filepath.Join(s.dir, fmt.Sprintf("snapshot-%d", s.made))
+	scratch := s.m.core.WriteBack().WatchScratch(s.m.fs, dir, s.m.config.MemoryShare(scratchMemoryShare))
+	f, err := s.make(ctx, dir)
 	if err != nil {
-		return nil, err // not f, because a nil pointer in the interface would not be nil
+		_ = scratch.Stop() // the files are deleted
+		return nil, err
 	}
-	return f, nil
+	return watchedSnapshot{f, scratch}, nil
 }
 
+// scratchMemoryShare lets a snapshot's files stay in a 20th of the memory. By default, Linux begins to write files
+// when they take a tenth of the available memory.
+const scratchMemoryShare = 20
+
+// watchedSnapshot is a snapshot whose file may be written back while it is read.
+type watchedSnapshot struct {
+	*etcdfile.Snapshot
+	scratch *writeback.Scratch
+}
+
+// Read withholds the checksum if the disk has failed to write the file, because wrong bytes may have been read.
+func (s watchedSnapshot) Read(p []byte) (int, error) {
+	if s.Remaining() == 0 {
+		if err := s.scratch.Stop(); err != nil {
+			return 0, err
+		}
+	}
+	return s.Snapshot.Read(p)
+}
+
+// Close deletes the snapshot.
+func (s watchedSnapshot) Close() error { return errors.Join(s.scratch.Stop(), s.Snapshot.Close()) }
+
 // make exports the current state as a snapshot in etcd's format, if the disk has room for it.
-func (s *snapshotter) make(ctx context.Context) (*etcdfile.Snapshot, error) {
+func (s *snapshotter) make(ctx context.Context, dir string) (*etcdfile.Snapshot, error) {
 	// Three times the store: Export's sorted copy and its file are each about as large, and not all
 	// pages of the file are full. A compressed store can need more, so Export checks again as it writes.
 	if err := s.checkSpace(3 * s.m.node.Sizes().Disk); err != nil {
@@ -68,7 +96,6 @@ func (s *snapshotter) make(ctx context.Context) (*etcdfile.Snapshot, error) {
 	if err != nil {
 		return nil, err
 	}
-	s.made++
 	var alarms []*pb.AlarmMember
 	for _, a := range s.m.node.Alarms() {
 		t := pb.AlarmType_NOSPACE
@@ -80,7 +107,7 @@ func (s *snapshotter) make(ctx context.Context) (*etcdfile.Snapshot, error) {
 	return etcdfile.Export(ctx, etcdfile.ExportConfig{
 		View:   view,
 		FS:     s.m.fs,
-		Dir:    filepath.Join(s.dir, fmt.Sprintf("snapshot-%d", s.made)),
+		Dir:    dir,
 		Alarms: alarms,
 		Room:   s.checkSpace,
 	})

@@ -133,7 +133,9 @@ func (w *writer) write(appends []*replica.Append) error {
 		for count < len(appends) && appends[count].Snapshot == nil {
 			count++
 		}
+		n.Writers.BeginLogWrite()
 		synced, err := n.Replica.WriteLog(appends[:count], n.now)
+		n.Writers.EndLogWrite()
 		w.written.Add(uint64(count))
 		if err != nil {
 			return err

@@ -18,6 +18,7 @@ import (
 	"holdfast/internal/cluster/snapshot"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/throttle"
+	"holdfast/internal/lib/writeback"
 	"holdfast/internal/state/machine"
 	"holdfast/internal/storage/store"
 )
@@ -95,7 +96,7 @@ func BenchmarkSnapshot(b *testing.B) {
 // BenchmarkRemoval measures how long a sync of the log takes while tables of 16 MiB are removed, at
 // once and in pieces.
 func BenchmarkRemoval(b *testing.B) {
-	d := compactionDebt{writers: throttle.New()}
+	d := compactionDebt{writers: throttle.New(), queue: writeback.New(nil)}
 	d.writers.Begin()
 	for name, fs := range map[string]vfs.FS{"at-once": vfs.Default, "in-pieces": d.throttle(vfs.Default)} {
 		b.Run(name, func(b *testing.B) {

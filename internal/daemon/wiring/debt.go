@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"holdfast/internal/lib/throttle"
+	"holdfast/internal/lib/writeback"
 	"holdfast/internal/storage/store"
 )
 
@@ -16,6 +17,7 @@ import (
 // write stall, and not at all from then on, writers would lack processors for seconds.
 type compactionDebt struct {
 	writers   *throttle.Writers
+	queue     *writeback.Queue
 	store     atomic.Pointer[func() store.Debt] // returns the debt of the current store; nil until the node exists
 	nearStall atomic.Bool                       // Pebble may soon stall writes
 
@@ -82,6 +84,7 @@ func (d *compactionDebt) refresh() {
 		flushes, merges, removals = 100, 100, 100
 	}
 	d.nearStall.Store(debt.NearStall())
+	d.queue.Hurry(float64(merges) / 100)
 	d.flushes.Store(flushes)
 	d.merges.Store(merges)
 	d.removals.Store(removals)

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"holdfast/internal/lib/throttle"
+	"holdfast/internal/lib/writeback"
 	"holdfast/internal/storage/store"
 	"holdfast/internal/testkit/virtualtime"
 )
@@ -13,7 +14,7 @@ import (
 // for a third of the time, they come to work about that much, without ever being late.
 func TestMergesKeepUp(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		d := &compactionDebt{writers: throttle.New()}
+		d := &compactionDebt{writers: throttle.New(), queue: writeback.New(nil)}
 		d.writers.Begin()
 		sublevels := 4.0
 		d.setSource(func() store.Debt { return store.Debt{Sublevels: int32(sublevels)} })

@@ -48,6 +48,7 @@ import (
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/metric"
 	"holdfast/internal/lib/throttle"
+	"holdfast/internal/lib/writeback"
 	"holdfast/internal/state/machine"
 	"holdfast/internal/state/mvcc"
 	"holdfast/internal/storage/datadir"
@@ -172,7 +173,7 @@ type Member struct {
 	tasks     sync.WaitGroup
 	published chan struct{} // see Published
 
-	fileChecks sync.WaitGroup // see checkFiles
+	fileTasks sync.WaitGroup // see checkFiles and startPreload
 
 	mu struct {
 		sync.Mutex
@@ -186,6 +187,9 @@ func (m *Member) Dir() *datadir.Dir { return m.dir }
 
 // Files returns the file system for further files in the data directory. It encrypts if the directory is encrypted.
 func (m *Member) Files() vfs.FS { return m.dir.Encrypting(m.o.FS) }
+
+// WriteBack returns the owner of the member's background writes.
+func (m *Member) WriteBack() *writeback.Queue { return m.debt.queue }
 
 // Node returns the member's node.
 func (m *Member) Node() *node.Node { return m.node }
@@ -205,6 +209,7 @@ func Open(c *config.Config, o Options) (*Member, error) {
 	o.LatestVersion = cmp.Or(o.LatestVersion, machine.Latest())
 	m := &Member{config: c, o: o, debt: compactionDebt{writers: throttle.New()}, nodeDone: make(chan struct{}), published: make(chan struct{})}
 	m.budgets = mvcc.NewBudgets(c.AnswerBudgetBytes)
+	m.debt.queue = writeback.New(m.debt.writers)
 	m.keepFiles()
 	if err := m.open(); err != nil {
 		m.Close(false)
@@ -459,7 +464,8 @@ func (m *Member) Start(ctx context.Context, failed func(error)) error {
 	report := func(err error) { once.Do(func() { failed(err) }) }
 	running, cancel := context.WithCancel(context.Background())
 	m.stopNode = cancel
-	m.fileChecks.Go(func() { m.checkFiles(running) })
+	m.fileTasks.Go(func() { m.checkFiles(running) })
+	m.startPreload(running)
 	go func() {
 		defer close(m.nodeDone)
 		if err := m.node.Run(running); err != nil {
@@ -572,7 +578,7 @@ func (m *Member) Stop() {
 	if m.stopNode != nil {
 		m.stopNode()
 		<-m.nodeDone
-		m.fileChecks.Wait()
+		m.fileTasks.Wait()
 	}
 }
 

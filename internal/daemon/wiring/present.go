@@ -22,7 +22,8 @@ func (m *Member) keepFiles() {
 		m.files = own
 		return
 	}
-	m.files = keepfs.New(m.o.FS, m.o.Logger, filelimit.Reserved()/4)
+	// The queue lies below keepfs, which may give a file another descriptor.
+	m.files = keepfs.New(m.debt.queue.FS(m.o.FS), m.o.Logger, filelimit.Reserved()/4)
 	if _, onDisk := m.o.FS.(directory.Pinner); onDisk {
 		m.o.FS = m.files
 	}

@@ -3,7 +3,6 @@ package wiring
 import (
 	"context"
 	"slices"
-	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -28,7 +27,6 @@ var (
 const (
 	minWork      = 500 * time.Microsecond // work without a pause
 	truncateStep = 1 << 20                // how much space is freed at a time, in bytes
-	pageBytes    = 4 << 10                // if a page is sent to the disk half full, it has to be sent again
 )
 
 // throttledFS is a file system for one store. Writing tables, reading them for compactions and removing
@@ -42,8 +40,6 @@ type throttledFS struct {
 	flushing func() *throttle.Work // for one flush
 	merging  *throttle.Work        // shared by all compactions
 	removing *throttle.Work        // for the removal of tables
-
-	syncsWholeFile *atomic.Bool // SyncTo of this file system syncs whole files, with their metadata
 }
 
 // Unwrap implements vfs.FS. Through it the store finds the real disk, whose inodes it counts.
@@ -52,11 +48,10 @@ func (fs throttledFS) Unwrap() vfs.FS { return fs.FS }
 // throttle returns fs with pauses, for one store.
 func (d *compactionDebt) throttle(fs vfs.FS) vfs.FS {
 	return throttledFS{
-		FS:             fs,
-		flushing:       func() *throttle.Work { return d.writers.UrgentWork(flushShare, d.urgency(&d.flushes)) },
-		merging:        d.writers.UrgentWork(mergeShare, d.urgency(&d.merges)),
-		removing:       d.writers.UrgentWork(removalShare, d.urgency(&d.removals)),
-		syncsWholeFile: new(atomic.Bool),
+		FS:       fs,
+		flushing: func() *throttle.Work { return d.writers.UrgentWork(flushShare, d.urgency(&d.flushes)) },
+		merging:  d.writers.UrgentWork(mergeShare, d.urgency(&d.merges)),
+		removing: d.writers.UrgentWork(removalShare, d.urgency(&d.removals)),
 	}
 }
 
@@ -67,9 +62,9 @@ func (fs throttledFS) Create(name string, category vfs.DiskWriteCategory) (vfs.F
 		return f, err
 	}
 	if category == store.MergeCategory {
-		return &throttledTable{File: f, fs: fs, work: fs.merging}, nil
+		return &throttledTable{File: f, work: fs.merging}, nil
 	}
-	return &throttledTable{File: f, fs: fs, work: fs.flushing()}, nil
+	return &throttledTable{File: f, work: fs.flushing()}, nil
 }
 
 // Open opens a file, and throttles sequential reads. Pebble announces those only for compactions; see store.Options.
@@ -78,7 +73,7 @@ func (fs throttledFS) Open(name string, options ...vfs.OpenOption) (vfs.File, er
 	if err != nil || !slices.Contains(options, vfs.SequentialReadsOption) {
 		return f, err
 	}
-	return &throttledTable{File: f, fs: fs, work: fs.merging}, nil
+	return &throttledTable{File: f, work: fs.merging}, nil
 }
 
 // Remove implements vfs.FS. While a file system frees the space of a large file, a sync of the log waits (5 ms for 16
@@ -118,26 +113,13 @@ func (fs throttledFS) free(f vfs.File) {
 // throttledTable is a table that is being written, or read for a compaction.
 type throttledTable struct {
 	vfs.File
-	fs      throttledFS
-	work    *throttle.Work
-	written int64 // bytes
+	work *throttle.Work
 }
 
-// Write implements vfs.File. Before each pause it sends the written data to the disk. Otherwise the
-// next sync of the log would have to wait for it, because Pebble itself leaves the last MiB of each
-// table to the end. Sending smaller pieces more often gains nothing.
+// Write writes, and then pauses if writers wait and a pause is due.
 func (t *throttledTable) Write(p []byte) (int, error) {
 	n, err := t.File.Write(p)
-	t.written += int64(n)
-	if rest := t.work.Due(); rest > 0 {
-		if err == nil && !t.fs.syncsWholeFile.Load() {
-			var whole bool
-			// Return its error: a later sync would not report it again.
-			whole, err = t.File.SyncTo(t.written &^ (pageBytes - 1))
-			t.fs.syncsWholeFile.Store(whole)
-		}
-		t.work.Sleep(context.Background(), rest)
-	}
+	t.work.Pause(context.Background())
 	return n, err
 }
 

@@ -4,13 +4,13 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
-	"slices"
 	"testing"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"holdfast/internal/lib/throttle"
+	"holdfast/internal/lib/writeback"
 	"holdfast/internal/storage/store"
 	"holdfast/internal/testkit/virtualtime"
 )
@@ -28,8 +28,6 @@ type slowFile struct{ vfs.File }
 func (slowFile) Write(p []byte) (int, error)           { return len(p), slow() }
 func (slowFile) ReadAt(p []byte, _ int64) (int, error) { return len(p), slow() }
 
-func (slowFile) SyncTo(int64) (bool, error) { return false, nil }
-
 func slow() error {
 	time.Sleep(time.Millisecond)
 	return nil
@@ -37,7 +35,7 @@ func slow() error {
 
 // throttledSlowFS returns a slow file system with rests, for a store with this debt.
 func throttledSlowFS(waiting bool, owed store.Debt) throttledFS {
-	d := &compactionDebt{writers: throttle.New()}
+	d := &compactionDebt{writers: throttle.New(), queue: writeback.New(nil)}
 	d.setSource(func() store.Debt { return owed })
 	if waiting {
 		d.writers.Begin()
@@ -102,47 +100,6 @@ func TestTablesArePaced(t *testing.T) {
 			})
 		})
 	}
-}
-
-// syncingFile records how much of it was sent to the disk.
-type syncingFile struct {
-	slowFile
-	sent  []int64
-	whole bool
-	fails error
-}
-
-func (f *syncingFile) SyncTo(n int64) (whole bool, err error) {
-	f.sent = append(f.sent, n)
-	return f.whole, f.fails
-}
-
-// Before each pause the written data is sent to the disk, unless that would sync the whole file. An
-// error must be returned, because the disk reports it only once.
-func TestTablesLeaveNothingToTheEnd(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
-		write := func(f *syncingFile) (err error) {
-			fs := throttledSlowFS(true, store.Debt{})
-			for range 2 {
-				table := throttledTable{File: f, fs: fs, work: fs.merging}
-				for range 3 {
-					_, e := table.Write(make([]byte, pageBytes+10))
-					err = errors.Join(err, e)
-				}
-			}
-			return err
-		}
-		steady, whole, broken := &syncingFile{}, &syncingFile{whole: true}, &syncingFile{fails: errors.New("the disk is broken")}
-		if err := write(steady); err != nil || !slices.Equal(steady.sent[:3], []int64{pageBytes, 2 * pageBytes, 3 * pageBytes}) {
-			t.Errorf("sent up to %v, %v", steady.sent, err)
-		}
-		if err := write(whole); err != nil || len(whole.sent) != 1 {
-			t.Errorf("%d whole syncs, %v", len(whole.sent), err)
-		}
-		if err := write(broken); !errors.Is(err, broken.fails) {
-			t.Errorf("a disk that fails: %v", err)
-		}
-	})
 }
 
 // witnessFS records the size of a file when its name is removed.

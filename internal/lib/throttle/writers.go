@@ -29,6 +29,8 @@ type Writers struct {
 	started  time.Time
 	inFlight atomic.Int32 // writes of the log and batches of entries
 	served   atomic.Int64 // when the last write was done, since started; 0 before the first
+
+	logWrite atomic.Pointer[chan struct{}] // closed when the present write of the log ends; nil between writes
 }
 
 // New returns a Writers for one member.
@@ -39,6 +41,25 @@ func (w *Writers) Begin() { w.inFlight.Add(1) }
 
 // End is called after what Begin has announced.
 func (w *Writers) End() { w.inFlight.Add(-1) }
+
+// BeginLogWrite is called before the log uses the disk, by one goroutine.
+func (w *Writers) BeginLogWrite() { w.logWrite.Store(new(make(chan struct{}))) }
+
+// EndLogWrite is called when the log has left the disk.
+func (w *Writers) EndLogWrite() { close(*w.logWrite.Swap(nil)) }
+
+// AwaitLogWrite waits until the present write of the log has ended, if there is one, but not longer than limit.
+func (w *Writers) AwaitLogWrite(limit time.Duration) {
+	if w == nil {
+		return
+	}
+	if ended := w.logWrite.Load(); ended != nil {
+		select {
+		case <-*ended:
+		case <-time.After(limit):
+		}
+	}
+}
 
 // Served is called when the write of a client was applied. Entries that carry nothing but the time do not count.
 func (w *Writers) Served() { w.served.Store(int64(time.Since(w.started)) | 1) }

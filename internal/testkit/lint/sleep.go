@@ -20,6 +20,7 @@ var sleepers = map[string]string{
 	"internal/daemon/restored_test.go":                     onlyInBubbles,
 	"internal/cli/admin/ledger_test.go":                    onlyInBubbles,
 	"internal/feature/recovery/objstore/stall_test.go":     onlyInBubbles,
+	"internal/lib/writeback/writeback_test.go":             onlyInBubbles,
 	"internal/daemon/wiring/throttle_test.go":              onlyInBubbles,
 	"internal/feature/migrate/follow/window_test.go":       onlyInBubbles,
 	"internal/feature/recovery/archive/encryption_test.go": onlyInBubbles,

@@ -29,6 +29,7 @@ import (
 	"holdfast/internal/lib/crypt"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/shell"
+	"holdfast/internal/lib/writeback"
 	"holdfast/internal/state/command"
 )
 
@@ -135,7 +136,7 @@ func takeBackup(ctx context.Context, c *connect.Connector, cmd *cobra.Command, p
 	if o.keys.Empty() && !keys.AllowUnencrypted {
 		return cmdline.BadArguments("%v", crypt.ErrEmptyFlag)
 	}
-	dir, err := backup.Open(vfs.Default, path)
+	dir, err := backup.Open(writeback.New(nil).FS(vfs.Default), path) // a member may use the same disk
 	if err != nil {
 		return err
 	}

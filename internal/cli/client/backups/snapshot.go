@@ -23,6 +23,7 @@ import (
 	"holdfast/internal/cli/terminal"
 	"holdfast/internal/lib/directory"
 	"holdfast/internal/lib/shell"
+	"holdfast/internal/lib/writeback"
 )
 
 // SnapshotCommand returns the command snapshot.
@@ -119,7 +120,7 @@ func saveSnapshot(ctx context.Context, c *connect.Connector, cmd *cobra.Command,
 			_ = os.Remove(part)
 		}
 	}()
-	if err := receive(file); err != nil {
+	if err := writeback.New(nil).Fill(file, receive); err != nil { // a member may use the same disk
 		return "", err
 	}
 	if err := file.Sync(); err != nil {

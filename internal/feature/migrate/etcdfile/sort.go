@@ -71,7 +71,8 @@ func (s *sorter) flush() (err error) {
 	if err != nil {
 		return err
 	}
-	w := sstable.NewWriter(objstorageprovider.NewFileWritable(f), s.options.MakeWriterOptions(0, s.options.FormatMajorVersion.MaxTableFormat()))
+	out := objstorageprovider.NewFileWritable(unsyncedFile{f})
+	w := sstable.NewWriter(out, s.options.MakeWriterOptions(0, s.options.FormatMajorVersion.MaxTableFormat()))
 	for _, r := range s.records {
 		if err := w.Set(s.data[r.key:r.value], s.data[r.value:r.end]); err != nil {
 			return errors.Join(err, w.Close())
@@ -83,6 +84,12 @@ func (s *sorter) flush() (err error) {
 	s.files, s.records, s.data = append(s.files, path), s.records[:0], s.data[:0]
 	return nil
 }
+
+// unsyncedFile leaves out the sync with which Pebble ends a table. Nothing reads a sorter's file after a crash, and
+// the checksums of its blocks show a write that has failed.
+type unsyncedFile struct{ vfs.File }
+
+func (unsyncedFile) Sync() error { return nil }
 
 // sorted returns all records in order. The caller closes the iterator, and must not call put again.
 func (s *sorter) sorted() (*pebble.Iterator, error) {

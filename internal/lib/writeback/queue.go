@@ -1,0 +1,122 @@
+// Package writeback sends background writes to the disk in small pieces, one at a time.
+//
+// A write only fills the page cache. The kernel passes a whole file to the disk at once, when the file is synced or
+// has waited for half a minute. A sync of the log then waits behind all of it, for a second on a slow disk.
+//
+// Invariants:
+//
+//	Q1  A Queue has at most one piece in flight on each file system. File systems do not wait for each other.
+//	Q2  A piece has as many bytes as the disk writes in a short time, within fixed limits.
+//	Q3  The kernel reports a failed write-back only once. So every later write, sync and Close of the file returns it.
+//	Q4  A write-back makes nothing durable, and replaces no sync.
+//	Q5  Pieces and writes of the log take turns, so a write of the log waits for one piece at most.
+//
+// It works on the local file systems of Linux. Elsewhere, files behave as they do without it.
+//
+// Use: a member has one Queue, and creates its files through Queue.FS. Temporary files use Queue.WatchScratch.
+package writeback
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"holdfast/internal/lib/throttle"
+)
+
+const (
+	// minPiece takes an SD card 13 ms. Smaller pieces would use up the requests that a cloud volume allows.
+	minPiece = 128 << 10
+	maxPiece = 8 << 20
+
+	// For how long a piece should occupy the disk.
+	busyTime   = 2 * time.Millisecond  // while clients wait for writes
+	quietTime  = 20 * time.Millisecond // while none does
+	urgentTime = 40 * time.Millisecond // in addition, at the highest urgency
+
+	// maxLogWait is how long a piece waits for the log, whose disk may be stalled.
+	maxLogWait = 100 * time.Millisecond
+
+	// urgencyLife is how long a call of Hurry counts. Work that has ended does not call it again.
+	urgencyLife = time.Second
+)
+
+// Queue owns the background writes of a member or a command. Any goroutine may use it.
+type Queue struct {
+	writers *throttle.Writers
+	system  system
+	urgency atomic.Pointer[urgency]
+
+	mu    sync.Mutex
+	disks map[uint64]*disk // by device number
+}
+
+// system has the system calls. Tests simulate them.
+type system interface {
+	// device returns the device of a file, if writeBack works there.
+	device(fd uintptr) (number uint64, ok bool)
+	// writeBack passes a part of a file to the disk, and waits until the disk has taken it.
+	writeBack(fd uintptr, offset, length int64) error
+}
+
+type urgency struct {
+	share float64
+	since time.Time
+}
+
+// disk is the state of one file system.
+type disk struct {
+	turn  chan struct{} // holds a token while a piece is in flight
+	piece atomic.Int64  // the size of the next piece; a multiple of minPiece
+}
+
+// New returns a queue that gives way to writers, which may be nil.
+func New(writers *throttle.Writers) *Queue {
+	return &Queue{writers: writers, system: kernel{}, disks: map[uint64]*disk{}}
+}
+
+// Hurry says how far the background work is behind, from 0 to 1. Its pieces grow with that, and so does its share of
+// the disk. Otherwise a busy log could starve the flushes that it needs.
+func (q *Queue) Hurry(share float64) { q.urgency.Store(&urgency{share, time.Now()}) }
+
+// pieceTime returns for how long the next piece should occupy the disk.
+func (q *Queue) pieceTime() time.Duration {
+	usual := quietTime
+	if q.writers.Waiting() {
+		usual = busyTime
+	}
+	if u := q.urgency.Load(); u != nil && time.Since(u.since) < urgencyLife {
+		return usual + time.Duration(u.share*float64(urgentTime))
+	}
+	return usual
+}
+
+// diskOf returns the disk of a file, or nil if the file cannot be written back in pieces.
+func (q *Queue) diskOf(fd uintptr) *disk {
+	number, ok := q.system.device(fd)
+	if !ok {
+		return nil
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.disks[number] == nil {
+		q.disks[number] = &disk{turn: make(chan struct{}, 1)}
+		q.disks[number].piece.Store(minPiece)
+	}
+	return q.disks[number]
+}
+
+// send writes a piece back, and sizes the next one from the time that this has taken (Q2). The caller has the turn.
+func (q *Queue) send(d *disk, fd uintptr, offset, length int64) error {
+	// A sync is up to five requests in a row. Without this wait, each of them would find a new piece ahead of it (Q5).
+	asked := time.Now()
+	q.writers.AwaitLogWrite(maxLogWait)
+	began := time.Now()
+	err := q.system.writeBack(fd, offset, length)
+	allowed := q.pieceTime() + began.Sub(asked) // the time that the log has had, so that waiting starves nobody
+	fitting := length * int64(allowed) / int64(max(time.Since(began), 1))
+	// One quick piece proves little: a volume may have had credit, or the kernel has written the pages already.
+	next := min(fitting, 2*length, maxPiece)
+	d.piece.Store(max(next-next%minPiece, minPiece))
+	return err
+}
