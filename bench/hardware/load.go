@@ -9,6 +9,8 @@ import (
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"holdfast/internal/testkit/launch"
 )
 
 // requestTimeout is longer than the servers' own limit of 7 s, so their errors are seen.
@@ -16,6 +18,8 @@ const requestTimeout = 10 * time.Second
 
 // A load gives a work its clients, starts its requests and records their outcomes.
 type load struct {
+	cluster *launch.Cluster
+	disk    string            // the model of its disks
 	members []clientv3.Config // of a client at the site of each member, the leader first
 	length  time.Duration
 	clients []*clientv3.Client
@@ -56,6 +60,11 @@ func (l *load) close() {
 	for _, client := range l.clients {
 		client.Close()
 	}
+}
+
+// onFastDisks lifts the limits of the disks while prepare stores the data that a work begins with.
+func (l *load) onFastDisks(prepare func() error) error {
+	return cmp.Or(setDisks(l.cluster, "fast"), prepare(), setDisks(l.cluster, l.disk))
 }
 
 // A flow calls do once in each interval. n counts the calls.

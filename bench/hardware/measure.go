@@ -55,7 +55,7 @@ func measure(ctx context.Context, p pair, s launch.Server, dir string, length ti
 	if err := start(ctx, c, p.disk); err != nil {
 		return result{}, err
 	}
-	r, err := measureWork(ctx, p.work, c, length)
+	r, err := measureWork(ctx, p, c, length)
 	for _, m := range c.Members {
 		if !m.Running() {
 			err = errors.Join(err, fmt.Errorf("%s has ended:\n%s", m.Name, m.LogTail()))
@@ -66,11 +66,7 @@ func measure(ctx context.Context, p pair, s launch.Server, dir string, length ti
 
 // start slows the disks down before the members start, because a server may remember the best latency that it has seen.
 func start(ctx context.Context, c *launch.Cluster, disk string) error {
-	model, err := hardware.DiskNamed(disk)
-	for _, m := range c.Members {
-		err = errors.Join(err, m.Device().Become(model))
-	}
-	if err != nil {
+	if err := setDisks(c, disk); err != nil {
 		return err
 	}
 	if err := c.Start(ctx); err != nil {
@@ -82,15 +78,24 @@ func start(ctx context.Context, c *launch.Cluster, disk string) error {
 	return c.LeaderFirst(ctx)
 }
 
-func measureWork(ctx context.Context, w work, c *launch.Cluster, length time.Duration) (result, error) {
-	l := &load{length: length, outcomes: map[string]outcome{}}
+// setDisks gives the disks of all members a model.
+func setDisks(c *launch.Cluster, disk string) error {
+	model, err := hardware.DiskNamed(disk)
+	for _, m := range c.Members {
+		err = errors.Join(err, m.Device().Become(model))
+	}
+	return err
+}
+
+func measureWork(ctx context.Context, p pair, c *launch.Cluster, length time.Duration) (result, error) {
+	l := &load{cluster: c, disk: p.disk, length: length, outcomes: map[string]outcome{}}
 	defer l.close()
 	for _, m := range c.Members {
 		config := c.ClientConfig(m)
 		config.DialOptions = []grpc.DialOption{grpc.WithContextDialer(m.Network.Dial)} // from the member's site
 		l.members = append(l.members, config)
 	}
-	run, err := w.prepare(ctx, l)
+	run, err := p.prepare(ctx, l)
 	if err != nil {
 		return result{}, fmt.Errorf("prepare the work: %w", err)
 	}
@@ -104,7 +109,7 @@ func measureWork(ctx context.Context, w work, c *launch.Cluster, length time.Dur
 		return result{}, err
 	}
 	r, seconds := result{outcomes: l.outcomes}, length.Seconds()
-	if w.unpaced {
+	if p.unpaced {
 		seconds = 0
 		for _, o := range r.outcomes {
 			seconds += float64(o.count) / unpacedRate

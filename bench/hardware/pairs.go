@@ -29,6 +29,12 @@ var works = map[string]work{
 	"registry":   {prepare: registry},
 	"locks":      {prepare: locks},
 	"sequential": {prepare: sequential, unpaced: true},
+
+	"busy":     {prepare: besideWriters(64, 1000), unpaced: true},
+	"import":   {prepare: besideWriters(4, 100_000), unpaced: true},
+	"snapshot": {prepare: besideChore("snapshot", saveSnapshot)},
+	"defrag":   {prepare: besideChore("defrag", defragment)},
+	"reboot":   {prepare: reboot},
 }
 
 // A setup is a cluster's hardware, in the names of package hardware.
