@@ -379,13 +379,9 @@ func (m *Member) serveClients() error {
 	if err != nil {
 		return err
 	}
-	health := m.node.Health
-	if !c.TurnClientsAway {
-		health = nil
-	}
 	m.server = server.New(m.serverNode(), server.Options{
 		Settings:       m.config,
-		Health:         health,
+		KeepsClients:   !c.TurnClientsAway,
 		Integrity:      m.core.Guard(),
 		Purge:          m.core.Purge,
 		Source:         m.follower,
@@ -396,7 +392,6 @@ func (m *Member) serveClients() error {
 		Archive:        m.core.History(),
 		Times:          m.core.Times(),
 		Writers:        m.node.Writers,
-		Stalled:        m.node.Stalled,
 		Linked:         m.node.Peers.Linked,
 		Logger:         m.logger.Named("server"),
 		Metrics:        m.registry,
@@ -459,11 +454,7 @@ func (m *Member) Summary() string {
 	} else if status.Learner {
 		role = "Learner"
 	}
-	switch state, _ := m.node.Health(); {
-	case m.core.Guard().Divergence() != "":
-		return role + ", unhealthy: it has writes that the leader lacks"
-	case m.node.Corrupt() || m.node.Damaged():
-		return role + ", unhealthy: its data is damaged"
+	switch state, _ := m.server.Verdict(); {
 	case state.Reason() != "":
 		return role + ", unhealthy: " + state.Reason()
 	case status.Leader == 0:

@@ -79,7 +79,7 @@ func (a *authServer) awaitUsersForLogin(ctx context.Context, name string) error 
 		return a.s.Access.AwaitUsers(ctx, name)
 	}
 	for {
-		_, changed := a.s.o.Health()
+		_, changed := a.s.Verdict()
 		if err := a.s.refuseRead(ctx); err != nil { // safe, because the token is not proposed yet
 			return err
 		}

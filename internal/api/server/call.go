@@ -259,7 +259,7 @@ func (s *Server) admit(ctx context.Context, m *method, versions *clientVersions)
 	if state.Learner && !m.learner {
 		return rpctypes.ErrGRPCNotSupportedForLearner
 	}
-	if m.state && s.node.Corrupt() {
+	if m.state && s.refusesData() {
 		return rpctypes.ErrGRPCCorrupt
 	}
 	version := "unknown"

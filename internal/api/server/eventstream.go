@@ -49,8 +49,9 @@ type eventStream struct {
 	watches         *watch.Stream // nil for keep-alives
 	requests, bytes atomic.Int64
 
-	duringFault bool   // it was admitted while the member turned clients away
-	move        func() // ends the call so that its client opens it elsewhere, unless the client would lose by that
+	stay    time.Duration // see streamStay; 0 unless it was admitted while the member turned clients away
+	resumes atomic.Bool   // it is a watch stream, and all its watchers resume at revisions that this member has
+	move    func()        // ends the call so that its client opens it elsewhere, unless the client would lose by that
 }
 
 // openEventStream begins a watch or keep-alive stream. It makes the checks common to all calls (admit), takes one of
@@ -59,7 +60,9 @@ type eventStream struct {
 func (s *Server) openEventStream(m *method, call streamConn, refusal error) grpcserver.StreamHandler {
 	ctx := call.Context()
 	stream := &eventStream{s: s, m: m, call: call, start: time.Now(), requireLeader: wantsLeader(ctx)}
-	stream.duringFault = s.turnsAway()
+	if s.turnsAway() {
+		stream.stay = s.refused.streamStay(ctx)
+	}
 	defer stream.s.recoverPanic(stream.m.full)
 	stream.user = s.Access.UserOf(ctx) // now, because a watch outlives its token
 	m.counts.started.Add(1)
@@ -79,7 +82,7 @@ func (s *Server) openEventStream(m *method, call streamConn, refusal error) grpc
 		return refusedHandler{}
 	}
 	s.monitor.add(stream)
-	if stream.duringFault {
+	if stream.stay > 0 {
 		time.AfterFunc(admittedStay, func() { s.monitor.moveIfDue(stream) })
 	}
 	context.AfterFunc(ctx, func() { stream.finish(rpcerror.Status(ctx.Err())) })
@@ -195,7 +198,7 @@ func (o *streamMonitor) run() {
 		case <-o.fewer:
 		case <-ticker.C:
 			changed = o.moveStreams()
-			if state, _ := o.s.o.Health(); state.Fault != health.DiskFull || !state.TurnsAway {
+			if state, _ := o.s.Verdict(); state.Fault != health.DiskFull || !state.Has(health.MovesClients) {
 				hadRoom = time.Now()
 			} else {
 				o.endForFullDisk(hadRoom)

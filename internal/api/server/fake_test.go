@@ -157,6 +157,10 @@ func (f *fakeNode) WaitCompacted(context.Context, ident.Revision) error { return
 
 func (f *fakeNode) AwaitReclaimed(context.Context) error { return nil }
 
+func (f *fakeNode) Verdict() (health.Verdict, <-chan struct{}) {
+	return health.Verdict{}.With(health.Quarantined, f.Corrupt()), nil
+}
+
 func (f *fakeNode) Damaged() bool { return false }
 
 func (f *fakeNode) Corrupt() bool {

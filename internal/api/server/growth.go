@@ -12,7 +12,7 @@ import (
 
 // growth serves Overview.Get with only_growth. It looks at the last hour, and only at keys that the caller may read.
 func (b *browseServer) growth(ctx context.Context) (*holdfastpb.OverviewResponse, error) {
-	if b.s.node.Corrupt() { // the rest of the overview is served in quarantine too
+	if b.s.refusesData() { // the rest of the overview is served in quarantine too
 		return nil, rpctypes.ErrGRPCCorrupt
 	}
 	dominant := func(t *keyspace.Traffic) *holdfastpb.KeyGrowth {

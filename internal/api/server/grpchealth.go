@@ -11,23 +11,21 @@ import (
 	"holdfast/internal/cluster/health"
 )
 
-// grpcHealth is gRPC's health service. It says NOT_SERVING while the member turns clients away or is out of
-// date, and after Shutdown.
+// grpcHealth is gRPC's health service. It follows the member's verdict, and says NOT_SERVING after Shutdown.
 type grpcHealth struct {
 	*grpchealth.Server
-	state  func() (health.State, <-chan struct{}) // Options.Health
-	moved  func() error                           // Server.moved
-	mu     sync.Mutex                             // orders the calls of refresh
-	status healthpb.HealthCheckResponse_ServingStatus
+	verdict func() (health.Verdict, <-chan struct{})
+	mu      sync.Mutex // orders the calls of refresh
+	status  healthpb.HealthCheckResponse_ServingStatus
 }
 
 // refresh adopts the member's health. It returns a channel that is closed when that changes.
 func (h *grpcHealth) refresh() (changed <-chan struct{}) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	state, changed := h.state()
+	verdict, changed := h.verdict()
 	status := healthpb.HealthCheckResponse_SERVING
-	if state.TurnsAway || h.moved() != nil {
+	if !verdict.Serving() {
 		status = healthpb.HealthCheckResponse_NOT_SERVING
 	}
 	if status != h.status { // setting it wakes every stream, and each stream calls refresh once a second
@@ -56,7 +54,7 @@ func (h *grpcHealth) Watch(r *healthpb.HealthCheckRequest, stream healthpb.Healt
 			select {
 			case <-changed:
 				changed = h.refresh()
-			case <-time.After(time.Second): // no channel signals that a migration has moved the data
+			case <-time.After(time.Second): // no channel signals a change in the member's data
 				changed = h.refresh()
 			case <-ended:
 				return

@@ -157,7 +157,7 @@ func (h *healthChecks) serveHealth(w http.ResponseWriter, r *http.Request) {
 func (h *healthChecks) reason(ctx context.Context, serializable bool, excluded []string) string {
 	// The alarm CORRUPT of another member does not count. This member's own state counts even
 	// before the cluster has recorded the alarm.
-	if name := etcdserverpb.AlarmType_CORRUPT.String(); h.s.node.Corrupt() && !slices.Contains(excluded, name) {
+	if name := etcdserverpb.AlarmType_CORRUPT.String(); h.s.refusesData() && !slices.Contains(excluded, name) {
 		return "ALARM " + name
 	}
 	for _, a := range h.s.node.Alarms() {
@@ -185,7 +185,7 @@ func (h *healthChecks) read(ctx context.Context, serializable bool) error {
 	}
 	if !serializable {
 		// A member that has diverged never gets a leader, so the probe would time out without learning why.
-		if h.s.node.Corrupt() && h.s.node.Status().Leader == 0 {
+		if h.s.refusesData() && h.s.node.Status().Leader == 0 {
 			return plainStatusError(rpctypes.ErrGRPCCorrupt)
 		}
 		// Cancel the wait for the read index as soon as the member becomes unhealthy.
@@ -215,9 +215,9 @@ func (h *healthChecks) read(ctx context.Context, serializable bool) error {
 // checkHealth returns an error if a read would hang: a linearizable one because of a network fault, or any because the
 // member turns clients away for a stall of its own. changed is closed when the health changes.
 func (h *healthChecks) checkHealth(serializable bool) (changed <-chan struct{}, err error) {
-	state, changed := h.s.node.Health()
-	if state.Fault.OfLinks() && !serializable || !state.Fault.OfLinks() && state.TurnsAway {
-		err = errors.New("this member is unhealthy: " + state.Reason())
+	verdict, changed := h.s.Verdict()
+	if verdict.Has(health.FailsLocalProbes) || verdict.Has(health.FailsQuorumProbes) && !serializable {
+		err = errors.New("this member is unhealthy: " + verdict.State.Reason())
 	}
 	return changed, err
 }
@@ -225,13 +225,10 @@ func (h *healthChecks) checkHealth(serializable bool) (changed <-chan struct{}, 
 // checkAlive fails only for what a restart can cure: a loop that is stuck, or a store that does not answer although
 // the disk works.
 func (h *healthChecks) checkAlive(ctx context.Context) error {
-	if h.s.o.Stalled != nil {
-		if disk, err := h.s.o.Stalled(); err != nil && !disk {
-			return err
-		}
-	}
-	// A stalled member would fail the read below, and a restart does not cure a slow disk.
-	if state, _ := h.s.node.Health(); state.Fault != health.None && !state.Fault.OfLinks() {
+	switch {
+	case h.s.has(health.FailsLivez):
+		return errors.New("the member has made no progress for over a minute")
+	case h.s.has(health.PassesLivez):
 		return nil
 	}
 	return h.read(ctx, true)
@@ -242,7 +239,7 @@ func plainStatusError(err error) error { return errors.New(rpctypes.ErrorDesc(er
 
 // checkCorruption fails only on a member whose own state is wrong, since the other members serve clients.
 func (h *healthChecks) checkCorruption(context.Context) error {
-	if h.s.node.Corrupt() {
+	if h.s.refusesData() {
 		return errors.New("alarm activated: CORRUPT")
 	}
 	return nil

@@ -1,7 +1,6 @@
 package server
 
 import (
-	"errors"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -107,15 +106,5 @@ func TestHTTPPanicStopsTheMember(t *testing.T) {
 	}
 	if len(failed) == 0 || !strings.Contains((<-failed).Error(), "planted") {
 		t.Error("the panic has not stopped the member")
-	}
-}
-
-// /livez fails for a stuck loop, which a restart cures, and not for a stuck disk.
-func TestLivezOfStuckMember(t *testing.T) {
-	for disk, want := range map[bool]int{true: 200, false: 503} {
-		s := New(newFakeNode(t), Options{Stalled: func() (bool, error) { return disk, errors.New("stuck") }})
-		if code, body := get(t, s, "/livez"); code != want {
-			t.Errorf("disk %v: %d %s", disk, code, body)
-		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"holdfast/internal/api/grpcserver"
 	"holdfast/internal/api/renewal"
 	"holdfast/internal/api/rpcerror"
+	"holdfast/internal/cluster/health"
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/lib/clientkind"
 	"holdfast/internal/lib/ident"
@@ -85,11 +86,11 @@ func (k *keepAliveCall) serve(request []byte, mayWait bool) error {
 func (k *keepAliveCall) confirmDenial(id ident.LeaseID) error {
 	ctx := k.call.Context()
 	for {
-		state, changed := k.s.o.Health()
-		if state.MajorityElsewhere && k.s.leaderAllowsRenewal(ctx, id) {
+		state, changed := k.s.Verdict()
+		if state.LeftBehind() && k.s.leaderAllowsRenewal(ctx, id) {
 			return nil
 		}
-		if t := treatments[clientkind.Of(ctx)][keepAliveStream]; state.TurnsAway && t.moves {
+		if t := treatments[clientkind.Of(ctx)][keepAliveStream]; state.Has(health.MovesClients) && t.moves {
 			time.Sleep(t.wait) // KeepAliveOnce returns without a pause
 			return errStreamMoves
 		}
@@ -120,8 +121,8 @@ func untilClosed(ctx context.Context, c <-chan struct{}, f func(context.Context)
 // keepTokenAlive shows the stream's token to the leader a few times in each TTL, while the others go on without this
 // member. Its cluster time stands still then, so it logs no use, and would find the token expired when it catches up.
 func (k *keepAliveCall) keepTokenAlive(id ident.LeaseID) {
-	state, _ := k.s.o.Health()
-	if !state.MajorityElsewhere || time.Since(k.tokenShown) < k.s.Access.TokenTTL()/8 {
+	state, _ := k.s.Verdict()
+	if !state.LeftBehind() || time.Since(k.tokenShown) < k.s.Access.TokenTTL()/8 {
 		return
 	}
 	k.tokenShown = time.Now()

@@ -85,7 +85,7 @@ func (l *lazyBody) Read(p []byte) (n int, err error) {
 			n, err = 0, rpctypes.ErrGRPCStopped
 		}
 	}()
-	if l.s.node.Corrupt() {
+	if l.s.refusesData() {
 		return 0, rpctypes.ErrGRPCCorrupt
 	}
 	if l.permit != nil {

@@ -2,11 +2,11 @@ package server
 
 import (
 	"context"
-	"fmt"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"holdfast/internal/cluster/health"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/machine"
 )
@@ -15,18 +15,24 @@ import (
 // and this one does not copy them. The error says where the data is. The member then refuses linearizable reads,
 // watches and backups, and is not ready.
 func (s *Server) moved() error {
-	var where, advice string
-	switch migration := s.node.Following(); {
-	case migration.Reopened():
-		where, advice = "the etcd that was opened with \"holdfast follow reopen\"", "\"holdfast follow status\" says more"
-	case migration.State == machine.Follows && len(s.o.Settings.Follow) == 0:
-		where, advice = migration.DescribeSource(), "or start this member with --follow=<its URLs>"
-	case migration.State == machine.Broken && s.front == nil:
-		where, advice = migration.DescribeSource(), "this cluster can no longer follow it"
-	default:
+	if !s.has(health.RefusesCurrent) {
 		return nil
 	}
-	return status.Error(codes.FailedPrecondition, fmt.Sprintf("the keys of this member are out of date: use %s; %s", where, advice))
+	where, advice := s.movedTo()
+	return status.Errorf(codes.FailedPrecondition, "the keys of this member are out of date: use %s; %s", where, advice)
+}
+
+// movedTo says which cluster has the current keys. It is empty if this one has.
+func (s *Server) movedTo() (where, advice string) {
+	switch migration := s.node.Following(); {
+	case migration.Reopened():
+		return `the etcd that was opened with "holdfast follow reopen"`, `"holdfast follow status" says more`
+	case migration.State == machine.Follows && len(s.o.Settings.Follow) == 0:
+		return migration.DescribeSource(), "or start this member with --follow=<its URLs>"
+	case migration.State == machine.Broken && s.front == nil:
+		return migration.DescribeSource(), "this cluster can no longer follow it"
+	}
+	return "", ""
 }
 
 // readIndex waits until a linearizable read of keys or leases is safe.

@@ -36,8 +36,6 @@ type Options struct {
 	// Fail stops the member because of err: a bug in a handler, or damage in the store. It must not
 	// wait for calls to end. If it is nil, the process exits.
 	Fail func(error)
-	// Stalled is node.Node.Stalled, for /livez. It may be nil.
-	Stalled func() (disk bool, err error)
 	// Linked is node.Peers.Linked, for /readyz?linked. It may be nil.
 	Linked func() bool
 	// Source is the cluster that this one follows; nil if there is none.
@@ -47,9 +45,10 @@ type Options struct {
 	RequireVersion func(ctx context.Context, version uint32) error
 	// VersionStatus returns the machine version of the cluster and what its members support. It may be nil.
 	VersionStatus func() node.VersionStatus
-	// Health returns the member's health, and a channel that is closed when it changes. If it is nil, the
-	// member never turns clients away.
-	Health func() (health.State, <-chan struct{})
+	// Health takes the place of Node.Verdict in tests. It may be nil.
+	Health func() (health.Verdict, <-chan struct{})
+	// KeepsClients makes an unhealthy member treat all clients as etcd does.
+	KeepsClients bool
 	// Integrity reports whether the member's state is right, and repairs it.
 	Integrity Integrity
 	// Purge removes compacted values from the member's files. It also returns a sentence for each thing
@@ -97,9 +96,6 @@ func (o *Options) setDefaults() {
 	o.Record = cmp.Or(o.Record, record.New(o.Settings.Name))
 	if o.Audit == nil {
 		o.Audit = noAudit{}
-	}
-	if o.Health == nil {
-		o.Health = func() (health.State, <-chan struct{}) { return health.State{}, nil }
 	}
 	if o.Fail == nil {
 		log := o.Logger

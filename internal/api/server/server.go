@@ -111,6 +111,8 @@ type Node interface {
 	WaitCompacted(ctx context.Context, revision ident.Revision) error
 	// AwaitReclaimed waits, on a full disk, until the space of those versions is free. It may return store.ErrNoRoom.
 	AwaitReclaimed(ctx context.Context) error
+	// Verdict returns whether the member serves, and a channel that is closed when its health.State changes.
+	Verdict() (health.Verdict, <-chan struct{})
 	// Damaged reports whether the store is damaged, so that nothing may read it.
 	Damaged() bool
 	// CorruptNotify returns a channel that is closed while Corrupt.
@@ -170,15 +172,18 @@ type Server struct {
 // New returns the server of a node. It does not listen yet.
 func New(n Node, o Options) *Server {
 	o.setDefaults()
+	if o.Health == nil {
+		o.Health = n.Verdict
+	}
 	s := &Server{
-		refused:    refusedCalls{calls: map[uint16]refusedCall{}},
+		refused:    refusedCalls{calls: map[uint16]refusedCall{}, moved: map[uint16]movedStream{}},
 		node:       n,
 		o:          o,
 		log:        o.Logger,
 		header:     newHeader(n.ClusterID(), n.MemberID()),
 		codec:      new(Codec),
 		registry:   prometheus.NewRegistry(),
-		grpcHealth: &grpcHealth{Server: grpchealth.NewServer(), state: o.Health},
+		grpcHealth: &grpcHealth{Server: grpchealth.NewServer()},
 		streams:    listener.NewLimiter("streams", "close some, or put several watches on one stream", int(o.Settings.MaxStreams)),
 		lists:      newListGate(o.Writers),
 		byName:     map[string]*method{},
@@ -189,7 +194,7 @@ func New(n Node, o Options) *Server {
 		Tokens: o.Tokens, Naming: o.Naming, BcryptCost: int(o.Settings.BcryptCost),
 		Logger: o.Logger, Audit: o.Audit, LeaseKeys: s.leaseKeys,
 	})
-	s.grpcHealth.moved = s.moved
+	s.grpcHealth.verdict = s.Verdict
 	s.requestMemory = requestmem.NewBudget(max(o.Settings.MaxPendingBytes, minRequests*int64(o.Settings.MaxRequestBytes+ports.OverheadBytes)))
 	s.Renewer = renewal.New(n, renewal.Options{
 		CallPeer:    o.CallPeer,

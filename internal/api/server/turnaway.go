@@ -113,17 +113,14 @@ func (s *Server) needsMajority(m *method, request []byte) bool {
 	return false
 }
 
-// turnsAway reports whether the member turns calls away now. It costs one atomic load.
-func (s *Server) turnsAway() bool {
-	state, _ := s.o.Health()
-	return state.TurnsAway
-}
-
 // refuseIfUnhealthy returns an error that sends the client to another member, or nil if the call is to be served. It
 // may wait.
 func (s *Server) refuseIfUnhealthy(ctx context.Context, m *method, request []byte) error {
-	state, _ := s.o.Health()
-	if !state.TurnsAway || !s.needsMajority(m, request) {
+	state, _ := s.Verdict()
+	if m.state && state.Has(health.RefusesData) {
+		return s.redirect(ctx, state, m.callKind(), request)
+	}
+	if !state.Has(health.MovesClients) || !s.needsMajority(m, request) {
 		return nil
 	}
 	// Without any majority, those who recover the cluster get etcd's timeout. But a member that is cut off looks the
@@ -139,9 +136,9 @@ func (s *Server) refuseIfUnhealthy(ctx context.Context, m *method, request []byt
 func (s *Server) refuseRead(ctx context.Context) error { return s.turnAway(ctx, unaryCall, nil) }
 
 // treatmentOf returns how a member in this state treats a call, and false if it does so as etcd does.
-func (s *Server) treatmentOf(client clientkind.Kind, kind callKind, state health.State) (t treatment, departs bool) {
+func (s *Server) treatmentOf(client clientkind.Kind, kind callKind, state health.Verdict) (t treatment, departs bool) {
 	t, departs = treatments[client][kind]
-	if !state.TurnsAway || t.relay > 0 && s.Renewer.Relays(state) {
+	if !state.Has(health.MovesClients) || t.relay > 0 && s.Renewer.Relays(state.State) {
 		return treatment{}, false
 	}
 	if !departs && kind == unaryCall && state.Fault == health.DiskFull {
@@ -157,7 +154,7 @@ func (s *Server) treatmentOf(client clientkind.Kind, kind callKind, state health
 // turnAway applies the treatment of a new call that needs a majority. It returns nil if there is none, if the member
 // is or becomes healthy, and if the call is due to get etcd's "no leader".
 func (s *Server) turnAway(ctx context.Context, kind callKind, request []byte) error {
-	state, changed := s.o.Health()
+	state, changed := s.Verdict()
 	client := clientkind.Of(ctx)
 	t, departs := s.treatmentOf(client, kind, state)
 	if !departs || wantsLeader(ctx) && s.longLeaderless() {
@@ -170,24 +167,43 @@ func (s *Server) turnAway(ctx context.Context, kind callKind, request []byte) er
 	if t.backoff {
 		t.wait += backoff(age)
 	}
-	for waited := time.After(t.wait); state.TurnsAway; state, changed = s.o.Health() {
+	for waited := time.After(t.wait); state.Has(health.MovesClients); state, changed = s.Verdict() {
 		select {
 		case <-changed:
 		case <-ctx.Done():
 			return rpcerror.Status(ctx.Err())
 		case <-waited:
-			if access.IsLocal(ctx) { // the console and Patroni need no special text
-				return status.Errorf(codes.Unavailable, "etcdserver: this member is unhealthy: %s; nothing was done, so try another member", state.Reason())
-			}
-			if t == resumedWatch && s.Access.Authenticating() {
-				// clientv3 logs in before each attempt and uses its endpoints in turn. With two of them, each attempt
-				// would come here. After this refusal, gRPC itself tries the next endpoint, without a login.
-				grpcserver.RefuseStream(ctx)
-			}
-			return errTryAnother
+			return s.refusal(ctx, state, t == resumedWatch)
 		}
 	}
 	return nil
+}
+
+// redirect is turnAway for a member that refuses all reads and writes. That lasts until an operator comes, so no call
+// waits for its end. After nil, admit refuses the call with etcd's "corrupt cluster".
+func (s *Server) redirect(ctx context.Context, state health.Verdict, kind callKind, request []byte) error {
+	client := clientkind.Of(ctx)
+	t, departs := treatments[client][kind]
+	console := client == clientkind.Own && access.IsLocal(ctx) // it has only this member
+	if !departs || console || !state.Redirects() || s.refused.hasNoOtherMember(ctx, kind, request) {
+		return nil
+	}
+	time.Sleep(min(t.wait, resumedWatch.wait)) // KeepAliveOnce returns without a pause
+	return s.refusal(ctx, state, t.moves && client != clientkind.Own)
+}
+
+// refusal returns the error that sends a call elsewhere. logsIn means that the client logs in before each attempt.
+func (s *Server) refusal(ctx context.Context, state health.Verdict, logsIn bool) error {
+	if access.IsLocal(ctx) { // the console and Patroni need no special text
+		return status.Errorf(codes.Unavailable,
+			"etcdserver: this member is unhealthy: %s; nothing was done, so try another member", state.Reason())
+	}
+	if logsIn && s.Access.Authenticating() {
+		// clientv3 uses its endpoints in turn. With two of them, each login would go to the other member, and each
+		// attempt would come here. After this refusal, gRPC itself tries the next endpoint, without a login.
+		grpcserver.RefuseStream(ctx)
+	}
+	return errTryAnother
 }
 
 // longLeaderless reports whether the member has had no leader for as long as etcd keeps streams open without one.
@@ -210,11 +226,12 @@ func (s *Server) waitsForElection(ctx context.Context, m *method) bool {
 // moveStreams ends the streams whose clients open them elsewhere, if the member turns clients away. The result is
 // closed when the member's health changes.
 func (o *streamMonitor) moveStreams() <-chan struct{} {
-	state, changed := o.s.o.Health()
-	if !state.TurnsAway && o.moving.Swap(nil) == nil {
+	state, changed := o.s.Verdict()
+	moves := state.Has(health.MovesClients)
+	if !moves && o.moving.Swap(nil) == nil {
 		return changed
 	}
-	if state.TurnsAway && o.moving.CompareAndSwap(nil, new(time.Now())) {
+	if moves && o.moving.CompareAndSwap(nil, new(time.Now())) {
 		time.AfterFunc(relayTrial, func() { o.moveStreams() })
 		time.AfterFunc(shortFault, func() { o.moveStreams() }) // for quiet watches: see watchCall.leave
 	}
@@ -226,11 +243,14 @@ func (o *streamMonitor) moveStreams() <-chan struct{} {
 
 // moveIfDue ends a stream if its treatment says so now.
 func (o *streamMonitor) moveIfDue(a *eventStream) {
-	state, _ := o.s.o.Health()
+	state, _ := o.s.Verdict()
 	t, _ := o.s.treatmentOf(clientkind.Of(a.call.Context()), a.m.callKind(), state)
 	mayRelay := state.MajorityElsewhere && o.faultAge() < t.relay
-	justAdmitted := a.duringFault && time.Since(a.start) < admittedStay
-	if t.moves && !mayRelay && !justAdmitted {
+	stay := a.stay
+	if state.MajorityElsewhere || !a.resumes.Load() {
+		stay = min(stay, admittedStay) // its client may well have a member that serves
+	}
+	if t.moves && !mayRelay && time.Since(a.start) >= stay {
 		a.move()
 	}
 }

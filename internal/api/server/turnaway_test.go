@@ -44,10 +44,10 @@ func newHealthSwitch(state health.State) *healthSwitch {
 	return &healthSwitch{state: state, changed: make(chan struct{})}
 }
 
-func (h *healthSwitch) get() (health.State, <-chan struct{}) {
+func (h *healthSwitch) get() (health.Verdict, <-chan struct{}) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.state, h.changed
+	return health.VerdictOf(h.state), h.changed
 }
 
 func (h *healthSwitch) set(state health.State) {

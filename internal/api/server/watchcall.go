@@ -53,6 +53,7 @@ func (s *Server) openWatch(a *eventStream) (grpcserver.StreamHandler, error) {
 	}
 	_, stream.TakesPieces = a.call.(*grpcserver.Call)
 	a.watches = stream
+	a.resumes.Store(true)
 	stream.Notify(a.call.Ready)
 	w := &watchCall{eventStream: a, stream: stream, sender: watchSender{s: s, sendMessage: a.send}}
 	interval := s.progressInterval(client)
@@ -191,6 +192,9 @@ func (w *watchCall) leave() {
 	for i := range progress {
 		w.sender.send(&progress[i])
 	}
+	if w.stay > 0 && w.resumes.Load() {
+		w.s.refused.noteMoved(w.call.Context(), w.stay)
+	}
 	w.finish(errStreamMoves)
 }
 
@@ -245,6 +249,9 @@ func (w *watchCall) createWatch(f access.Freshness, r *pb.WatchCreateRequest) er
 	switch err := w.s.authoriseWatch(ctx, f, q.Interval); {
 	case err == nil:
 		w.authorised.Store(true)
+		if w.stay > 0 && (q.Start == 0 || q.Start > w.s.node.KV().Revision()+1) {
+			w.resumes.Store(false)
+		}
 		w.stream.Watch(q)
 	case f == access.AsApplied:
 		return err

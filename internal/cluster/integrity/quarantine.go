@@ -59,7 +59,7 @@ func (g *Guard) updateTrust() {
 	q.mu.Unlock()
 	quarantined := standing != node.Trusted
 	if g.Divergence() != "" {
-		standing, quarantined = node.Wrong, false // the advice for a quarantine is a repair
+		standing, quarantined = node.Diverged, false // the advice for a quarantine is a repair
 	}
 	g.node.Trust.Set(standing) // without q.mu: it answers callers, which may call Quarantine
 	g.Metrics.quarantined.Set(metric.Bool(quarantined))

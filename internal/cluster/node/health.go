@@ -25,7 +25,7 @@ type monitor struct {
 
 	reported healthEvents // only run uses it
 
-	withdraws, dispensable atomic.Bool // as health.Monitor has last decided
+	withdraws, dispensable, peersServe, stuck atomic.Bool // as health.Monitor has last decided
 
 	mu struct {
 		sync.Mutex
@@ -52,6 +52,15 @@ func (m *monitor) init(n *Node) {
 func (n *Node) Health() (state health.State, changed <-chan struct{}) {
 	h := n.monitor.current.Load()
 	return h.state, h.changed
+}
+
+// Verdict returns whether the member serves, and the channel of Health. A loss of trust shows in it at once.
+func (n *Node) Verdict() (_ health.Verdict, changed <-chan struct{}) {
+	state, changed := n.Health()
+	v, trust := health.VerdictOf(state), n.Trust.Level()
+	v.PeersServe = n.monitor.peersServe.Load()
+	return v.With(health.Stuck, n.monitor.stuck.Load()).
+		With(health.Quarantined, trust != Trusted).With(health.Diverged, trust == Diverged), changed
 }
 
 // FaultOf returns the fault that another member has just reported, or health.None.
@@ -99,6 +108,9 @@ func (m *monitor) update() {
 	lost := m.mu.health.Lost()
 	m.withdraws.Store(m.mu.health.Withdraws())
 	m.dispensable.Store(m.mu.health.Dispensable())
+	m.peersServe.Store(m.mu.health.PeersServe())
+	logStall, loopStall := m.mu.health.Stalls()
+	m.stuck.Store(loopStall > stalledAfter && logStall <= stalledAfter)
 	m.mu.Unlock()
 	m.reported.update(n, state, facts.Peers, lost)
 	if old := m.current.Load(); old.state != state {

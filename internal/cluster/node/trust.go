@@ -15,10 +15,11 @@ type Trust int32
 
 // The trust levels, from best to worst.
 const (
-	Trusted Trust = iota // the member serves clients and may lead
-	Doubted              // it refuses reads and writes
-	Accused              // it also hands leadership over and does not campaign
-	Wrong                // it also sends no snapshots to other members
+	Trusted  Trust = iota // the member serves clients and may lead
+	Doubted               // it refuses reads and writes
+	Accused               // it also hands leadership over and does not campaign
+	Wrong                 // it also sends no snapshots to other members
+	Diverged              // as Wrong, but its state must be kept
 )
 
 // TrustState holds the member's trust level.

@@ -304,17 +304,13 @@ func (l *life) run(c *config.Config) {
 	if m.AwaitFirstContact(l.ctx) != nil {
 		return
 	}
-	state := m.Node().Health
-	if !w.o.TurnAway {
-		state = nil
-	}
 	s := server.New(m.Node(), server.Options{
-		Health:      state,
-		Integrity:   m.Guard(),
-		Writers:     m.Node().Writers,
-		Logger:      logger.Named("server"),
-		Fail:        m.Node().Fail,
-		MinLeaseTTL: 1,
+		KeepsClients: !w.o.TurnAway,
+		Integrity:    m.Guard(),
+		Writers:      m.Node().Writers,
+		Logger:       logger.Named("server"),
+		Fail:         m.Node().Fail,
+		MinLeaseTTL:  1,
 		// With half a second, a short run has many progress notifications.
 		Settings: config.Config{BcryptCost: 4, ElectionTimeout: c.ElectionTimeout, WatchProgressNotifyInterval: 500 * time.Millisecond},
 	})
