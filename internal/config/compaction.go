@@ -3,6 +3,8 @@ package config
 import (
 	"strconv"
 	"time"
+
+	"holdfast/internal/lib/timetext"
 )
 
 // The limits for a period in --auto-compaction-retention. With a shorter period, a watcher that reconnects would find
@@ -36,7 +38,7 @@ func (c *Config) decodeRetention() (period time.Duration, revisions int64, compl
 		}
 		return time.Duration(number) * time.Hour, 0, ""
 	}
-	period, err = time.ParseDuration(c.AutoCompactionRetention)
+	period, err = timetext.ParseDuration(c.AutoCompactionRetention)
 	if err != nil || period != 0 && (period < minRetention || period > maxRetention) {
 		return 0, 0, "must be 0, a number of hours, or a duration such as 5m from 100ms to 100000h"
 	}

@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"holdfast/internal/lib/timetext"
 )
 
 // acceptLikeEtcd replaces values that etcd accepts and Holdfast refuses, with a warning for each.
@@ -100,7 +102,7 @@ func (s Setting) intoRange(text string) string {
 	v, err := strconv.ParseInt(text, 0, 64)
 	if s.Kind == Duration {
 		var d time.Duration
-		d, err = time.ParseDuration(text)
+		d, err = timetext.ParseDuration(text)
 		v = int64(d)
 	}
 	switch {

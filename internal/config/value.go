@@ -4,12 +4,16 @@ import (
 	"fmt"
 	"net/url"
 	"reflect"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
+	"github.com/dustin/go-humanize"
 	"github.com/dustin/go-humanize/english"
+
+	"holdfast/internal/lib/timetext"
 )
 
 // A Setting is a row of the table of settings. s.field points to its field in a Config, and s.Kind is the form of its text.
@@ -79,14 +83,14 @@ func (s Setting) decodeNumber(text string) (v int64, complaint string) {
 	case Milliseconds:
 		if v, err = strconv.ParseInt(text, 0, 64); err != nil {
 			var d time.Duration
-			if d, err = time.ParseDuration(text); err == nil && d%time.Millisecond != 0 {
+			if d, err = timetext.ParseDuration(text); err == nil && d%time.Millisecond != 0 {
 				return 0, "must be a whole number of milliseconds"
 			}
 			v = int64(d / time.Millisecond)
 		}
 	case Duration:
 		var d time.Duration
-		d, err = time.ParseDuration(text)
+		d, err = timetext.ParseDuration(text)
 		v = int64(d)
 	case Bytes:
 		v, err = parseBytes(text)
@@ -162,17 +166,23 @@ var byteUnits = []struct {
 	bytes  int64
 }{{"GiB", gib}, {"MiB", mib}, {"KiB", kib}}
 
+// sizeWithUnit has no comma, which may be a decimal point, and no small m, which means a thousandth in Kubernetes.
+var sizeWithUnit = regexp.MustCompile(`^\s*([+-]?)(\d+(?:\.\d+)?)\s*((?i:[kmgt]i?b|b)|[kKMGT]i?)$`)
+
+// parseBytes reads a number of bytes, with or without a unit. 8GB and 8G are decimal, and 8GiB and 8Gi binary.
 func parseBytes(text string) (int64, error) {
-	for _, u := range byteUnits {
-		if number, ok := strings.CutSuffix(text, u.suffix); ok {
-			v, err := strconv.ParseInt(strings.TrimSpace(number), 10, 64)
-			if err == nil && (v > (1<<62)/u.bytes || v < -(1<<62)/u.bytes) {
-				err = strconv.ErrRange
-			}
-			return v * u.bytes, err
-		}
+	match := sizeWithUnit.FindStringSubmatch(text)
+	if match == nil {
+		return strconv.ParseInt(text, 0, 64)
 	}
-	return strconv.ParseInt(text, 0, 64)
+	size, err := humanize.ParseBigBytes(match[2] + match[3])
+	if err != nil || !size.IsInt64() || size.Int64() > 1<<62 {
+		return 0, strconv.ErrRange
+	}
+	if match[1] == "-" {
+		return -size.Int64(), nil
+	}
+	return size.Int64(), nil
 }
 
 // formatBytes uses a unit only if the number is exact with it.

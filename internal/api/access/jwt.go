@@ -12,6 +12,7 @@ import (
 	"github.com/golang-jwt/jwt/v5"
 
 	"holdfast/internal/lib/pemfile"
+	"holdfast/internal/lib/timetext"
 	"holdfast/internal/state/auth"
 )
 
@@ -90,7 +91,7 @@ func parseJWT(options map[string]string, read func(string) ([]byte, error)) (*jw
 	k := &jwtKeys{ttl: defaultTokenTTL}
 	k.mu.verified = make(map[[sha256.Size]byte]verifiedToken)
 	if v := options["ttl"]; v != "" {
-		ttl, err := time.ParseDuration(v)
+		ttl, err := timetext.ParseDuration(v)
 		if err != nil || ttl <= 0 {
 			return nil, fmt.Errorf("ttl=%s is not a duration such as 5m", v)
 		}

@@ -71,10 +71,14 @@ func (g *Globals) RegisterEtcdctl(fs *pflag.FlagSet) {
 	own.BoolVar(&g.Text, "text", false, "show keys and values as text instead of base64 (json)")
 	own.BoolVar(&g.Wide, "wide", false, "show tables whole, however narrow the terminal is (table)")
 
-	own.DurationVar(&g.dialTimeout, "dial-timeout", 2*time.Second, "how long to wait for a connection and the login")
-	own.DurationVar(&g.CommandTimeout, "command-timeout", 5*time.Second, "how long to wait for the response to one request")
-	own.DurationVar(&g.keepaliveTime, "keepalive-time", 2*time.Second, "interval between keepalive pings on an idle connection")
-	own.DurationVar(&g.keepaliveTimeout, "keepalive-timeout", 6*time.Second, "how long to wait for the response to a keepalive ping")
+	cmdline.DurationVar(own, &g.dialTimeout, "dial-timeout", 2*time.Second,
+		"how long to wait for a connection and the login")
+	cmdline.DurationVar(own, &g.CommandTimeout, "command-timeout", 5*time.Second,
+		"how long to wait for the response to one request")
+	cmdline.DurationVar(own, &g.keepaliveTime, "keepalive-time", 2*time.Second,
+		"interval between keepalive pings on an idle connection")
+	cmdline.DurationVar(own, &g.keepaliveTimeout, "keepalive-timeout", 6*time.Second,
+		"how long to wait for the response to a keepalive ping")
 	own.IntVar(&g.maxRequestBytes, "max-request-bytes", 0, "largest request to send, in bytes (0 means 2 MiB)")
 	own.IntVar(&g.maxRecvBytes, "max-recv-bytes", 0, "largest response to accept, in bytes (0 means 2 GiB less one byte)")
 

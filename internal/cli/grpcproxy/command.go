@@ -86,9 +86,12 @@ func startCommand() *cobra.Command {
 	f.StringVar(&s.upstream.Domain, "discovery-srv", "", "DNS `domain` whose SRV records list the members")
 	f.StringVar(&s.upstream.Service, "discovery-srv-name", "", "`suffix` of the service name in the SRV records")
 	f.BoolVar(&s.upstream.Insecure, "insecure-discovery", false, "use all members in the SRV records, not only reachable ones with https")
-	f.DurationVar(&s.sync, "endpoints-auto-sync-interval", 0, "how often to refresh the endpoints from the member list (0 means never)")
-	f.DurationVar(&s.dialKeepalive.time, "dial-keepalive-time", 0, "interval between keepalive pings to a member (0 means none)")
-	f.DurationVar(&s.dialKeepalive.timeout, "dial-keepalive-timeout", 20*time.Second, "how long to wait for a member to answer a keepalive ping")
+	cmdline.DurationVar(f, &s.sync, "endpoints-auto-sync-interval", 0,
+		"how often to refresh the endpoints from the member list (0 means never)")
+	cmdline.DurationVar(f, &s.dialKeepalive.time, "dial-keepalive-time", 0,
+		"interval between keepalive pings to a member (0 means none)")
+	cmdline.DurationVar(f, &s.dialKeepalive.timeout, "dial-keepalive-timeout", 20*time.Second,
+		"how long to wait for a member to answer a keepalive ping")
 	f.BoolVar(&s.withoutStream, "permit-without-stream", false, "send keepalive pings to a member even without open calls")
 	f.IntVar(&s.send, "max-send-bytes", 3<<19, "largest request that is passed on, in bytes")
 	f.IntVar(&s.recv, "max-recv-bytes", math.MaxInt32, "largest response that is passed on, in bytes")
@@ -108,9 +111,12 @@ func startCommand() *cobra.Command {
 	f.StringVar(&s.minTLS, "tls-min-version", "TLS1.2", "oldest version of TLS: TLS1.2 or TLS1.3")
 	f.StringVar(&s.maxTLS, "tls-max-version", "", "newest version of TLS: TLS1.2 or TLS1.3 (default: the newest)")
 
-	f.DurationVar(&s.keepalive.minTime, "grpc-keepalive-min-time", 5*time.Second, "shortest interval between keepalive pings of a client; a client that pings more often is disconnected")
-	f.DurationVar(&s.keepalive.interval, "grpc-keepalive-interval", 2*time.Hour, "idle time after which a client gets a keepalive ping (0 means never)")
-	f.DurationVar(&s.keepalive.timeout, "grpc-keepalive-timeout", 20*time.Second, "how long to wait for a client to answer a keepalive ping")
+	cmdline.DurationVar(f, &s.keepalive.minTime, "grpc-keepalive-min-time", 5*time.Second,
+		"shortest interval between keepalive pings of a client; a client that pings more often is disconnected")
+	cmdline.DurationVar(f, &s.keepalive.interval, "grpc-keepalive-interval", 2*time.Hour,
+		"idle time after which a client gets a keepalive ping (0 means never)")
+	cmdline.DurationVar(f, &s.keepalive.timeout, "grpc-keepalive-timeout", 20*time.Second,
+		"how long to wait for a client to answer a keepalive ping")
 	f.Uint32Var(&s.streams, "max-concurrent-streams", math.MaxUint32, "calls that a client may have open on one connection")
 
 	f.StringVar(&s.namespace, "namespace", "", "`prefix` that is put before all keys")

@@ -70,7 +70,8 @@ func startCommand() *cobra.Command {
 	f.StringVar(&d.Domain, "discovery-srv", "", "DNS `domain` whose SRV records list the members")
 	f.StringVar(&d.Service, "discovery-srv-name", "", "`suffix` of the service name in the SRV records")
 	f.BoolVar(&d.Insecure, "insecure-discovery", false, "use all members in the SRV records, not only reachable ones with https")
-	f.DurationVar(&pause, "retry-delay", time.Minute, "how long to wait before retrying an unreachable member")
+	cmdline.DurationVar(f, &pause, "retry-delay", time.Minute,
+		"how long to wait before retrying an unreachable member")
 	f.StringVar(&d.CAFile, "trusted-ca-file", "", "`file` of CA certificates (PEM); it is read, but discovery checks no certificates")
 	return c
 }

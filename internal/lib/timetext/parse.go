@@ -46,8 +46,7 @@ var units = map[time.Duration]string{
 	24 * time.Hour: "d day days", 7 * 24 * time.Hour: "w week weeks",
 }
 
-// duration reads how long ago something was: now, 90s, 1d12h, -10m, "2 hours ago". It adds up pairs of a number
-// (match[1]) and a unit (match[2]).
+// duration reads how long ago something was: now, 90s, 1d12h, -10m, "2 hours ago".
 func duration(text string) (sum time.Duration, ok bool) {
 	if text == "now" {
 		return 0, true
@@ -56,6 +55,24 @@ func duration(text string) (sum time.Duration, ok bool) {
 	if !ago {
 		text = strings.TrimPrefix(text, "-")
 	}
+	return addUp(text)
+}
+
+// ParseDuration reads the duration of a flag or a setting. It accepts all that time.ParseDuration does, with the same
+// result, and also the units of Parse, such as 90d or "2 weeks". A day has 24 hours.
+func ParseDuration(text string) (time.Duration, error) {
+	d, err := time.ParseDuration(text)
+	if sum, ok := addUp(text); err != nil && ok && sum < century {
+		return sum, nil
+	}
+	return d, err
+}
+
+// century ago is before firstYear, and two of them do not overflow.
+const century = 100 * 365 * 24 * time.Hour
+
+// addUp adds pairs of a number (match[1]) and a unit (match[2]), up to a century.
+func addUp(text string) (sum time.Duration, ok bool) {
 	for ok = false; text != ""; ok = true {
 		match := amount.FindStringSubmatch(text)
 		if match == nil {
@@ -71,7 +88,6 @@ func duration(text string) (sum time.Duration, ok bool) {
 		if err != nil || unit == 0 {
 			return 0, false
 		}
-		const century = 100 * 365 * 24 * time.Hour // before firstYear, and no overflow
 		sum = min(sum+time.Duration(min(n*float64(unit), float64(century))), century)
 		text = text[len(match[0]):]
 	}

@@ -111,7 +111,8 @@ was interrupted, and with 6 if another run is writing into the directory.`,
 	flags := cmd.Flags()
 	cmdline.AddYesFlag(cmd)
 	flags.BoolVar(&o.full, "full", false, "write a full backup instead of an incremental one")
-	flags.DurationVar(&o.fullEvery, "full-every", 7*24*time.Hour, "write a full backup when the last one is older than this; 0 for never")
+	cmdline.DurationVar(flags, &o.fullEvery, "full-every", 7*24*time.Hour,
+		"write a full backup when the last one is older than this; 0 for never")
 	flags.IntVar(&o.keep, "keep", 0, "afterwards, keep only this many of this cluster's latest full backups, with their incremental ones; 0 removes nothing")
 	o.keys.Flags.AddTo(flags)
 	o.keys.AddRecoveryTo(flags)

@@ -93,7 +93,7 @@ addresses. The period is widened to whole minutes, or within the last hour to st
 	flags := cmd.Flags()
 	flags.StringVar(&delimiter, "delimiter", "/", "the delimiter that ends a prefix")
 	flags.Int64Var(&limit, "limit", 10, "how many entries each list has at most, up to 1000; at a terminal, as many of them as fit")
-	flags.DurationVar(&interval, "interval", 2*time.Second, "how often the screen is refreshed")
+	cmdline.DurationVar(flags, &interval, "interval", 2*time.Second, "how often the screen is refreshed")
 	flags.StringVar(&since, "since", "", "show the period that begins at this `time`, or this long ago")
 	flags.StringVar(&until, "until", "",
 		"show the period that ends at this `time`, or this long ago; by default it has 5m")

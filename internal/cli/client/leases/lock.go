@@ -55,7 +55,9 @@ when the command has ended. Under the name etcdctl it only warns.`,
 	cmd.Flags().IntVar(&o.ttl, "ttl", 10, "time to live of the lease, in `seconds`")
 	cmd.Flags().BoolVar(&o.stopWhenLost, "stop-when-lost", false, "if the lock is lost, send SIGTERM to the command and, on Linux, to all processes that it has started")
 	cmd.Flags().BoolVar(&o.stdin, "stdin", false, "pass the standard input on to the command")
-	cmd.Flags().DurationVar(&o.timeout, "timeout", 0, "exit with code 75 if somebody else still holds the lock after this time; 0 does not wait (default: no limit)")
+	cmdline.DurationVar(cmd.Flags(), &o.timeout, "timeout", 0,
+		"exit with code 75 if somebody else still holds the lock after this time; 0 does not wait (default: "+
+			"no limit)")
 	cmd.Args = cmdline.Args(cobra.MinimumNArgs(1), "lock takes a lock name argument and an optional command to execute")
 	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
 		if o.stopWhenLost && runtime.GOOS == "windows" {

@@ -29,7 +29,7 @@ func DefragCommand(f *connect.Program) *cobra.Command {
 			"first, lists what may still hold deleted values, and may be stopped and run again at any moment. Use it with --cluster.",
 	}
 	cmd.Flags().BoolVar(&purge, "purge", false, "remove compacted values from all files of the members")
-	cmd.Flags().DurationVar(&wait, "wait", time.Hour, "with --purge: how long each member may take")
+	cmdline.DurationVar(cmd.Flags(), &wait, "wait", time.Hour, "with --purge: how long each member may take")
 	cmd.PersistentFlags().BoolVar(&cluster, "cluster", false, "all members of the cluster, found through the given endpoints")
 	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
 		switch {

@@ -34,7 +34,7 @@ func memberRepairCommand(f *connect.Program) *cobra.Command {
 			"A member in quarantine cannot check a password. With passwords, name it as the argument, and give other members as --endpoints.\n\n" +
 			"The others keep serving meanwhile. The command may be stopped and run again at any moment.",
 	}
-	cmd.Flags().DurationVar(&wait, "wait", time.Hour, "how long it may take")
+	cmdline.DurationVar(cmd.Flags(), &wait, "wait", time.Hour, "how long it may take")
 	cmd.Args = cmdline.Args(cobra.MaximumNArgs(1), "member repair takes the name or id of one member, or its endpoint as --endpoints")
 	cmd.RunE = f.Action(func(cmd *cobra.Command, args []string, connector *connect.Connector) error {
 		ctx, cancel := context.WithTimeout(cmd.Context(), wait)

@@ -56,7 +56,8 @@ func memberReplaceCommand(f *connect.Program) *cobra.Command {
 	}
 	cmd.Flags().StringVar(&r.name, "name", "", "`name` of the new member")
 	cmd.Flags().StringSliceVar(&r.urls, "peer-urls", nil, "peer `URLs` of the new member, with commas between them")
-	cmd.Flags().DurationVar(&r.wait, "wait", 0, "how long to wait for the new member to run and catch up (0 means until it has)")
+	cmdline.DurationVar(cmd.Flags(), &r.wait, "wait", 0,
+		"how long to wait for the new member to run and catch up (0 means until it has)")
 	return cmd
 }
 

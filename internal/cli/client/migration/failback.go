@@ -53,7 +53,8 @@ the cut-over, and waits for that. If this cluster is lost, "follow reopen" opens
 	}
 	flags := cmd.Flags()
 	o.addTargetFlags(flags)
-	flags.DurationVar(&o.hold, "max-hold", time.Second, "longest time for which neither cluster accepts writes")
+	cmdline.DurationVar(flags, &o.hold, "max-hold", time.Second,
+		"longest time for which neither cluster accepts writes")
 	flags.BoolVar(&o.ready, "keep-ready", false, "replay all changes until Ctrl-C, and keep accepting writes here; waits for the cut-over")
 	cmd.Args = cmdline.Args(cobra.NoArgs, "follow return takes no arguments; specify the etcd with --to")
 	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {

@@ -55,7 +55,8 @@ If the source is lost, --source-is-lost takes over without it. Writes that have 
 			}
 			return r, err
 		})
-	cutover.Flags().DurationVar(&hold, "max-hold", time.Second, "longest time for which neither cluster accepts writes")
+	cmdline.DurationVar(cutover.Flags(), &hold, "max-hold", time.Second,
+		"longest time for which neither cluster accepts writes")
 	cutover.Flags().BoolVar(&force, "force", false, "start even if \"follow check\" finds a problem, and do not compare the keys")
 	cutover.Flags().BoolVar(&lost, "source-is-lost", false, "take over without the source, which does not answer")
 	cmd.AddCommand(
