@@ -11,6 +11,7 @@ import (
 
 	"holdfast/internal/api/access"
 	"holdfast/internal/feature/audit/history"
+	"holdfast/internal/feature/recovery/archive"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/listener"
@@ -96,8 +97,10 @@ func (h *historyServer) serve(ctx context.Context, iv command.Interval, respond 
 		switch {
 		case errors.Is(err, history.ErrRequest):
 			return status.Error(codes.InvalidArgument, err.Error())
-		case errors.Is(err, history.ErrUnknown):
+		case errors.Is(err, history.ErrUnknown) && archive.IsUnusable(err):
 			return status.Error(codes.FailedPrecondition, err.Error())
+		case errors.Is(err, history.ErrUnknown):
+			return outOfRangeError{status.New(codes.FailedPrecondition, err.Error())}
 		}
 		return err
 	})

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"errors"
 	"sync"
 	"sync/atomic"
 
@@ -19,10 +20,21 @@ type counters struct {
 	handled  [codes.Unauthenticated + 1]atomic.Uint64
 }
 
+// outOfRangeError is a caller's request for a past that is not kept. The caller gets the status of earlier releases.
+// But it is counted like a compacted revision, because alerts take that status for a failure of the server.
+type outOfRangeError struct{ status *status.Status }
+
+func (e outOfRangeError) Error() string { return e.status.Err().Error() }
+
+// GRPCStatus returns what the caller gets.
+func (e outOfRangeError) GRPCStatus() *status.Status { return e.status }
+
 // done counts the end of a call.
 func (c *counters) done(err error) {
 	code := codes.OK
-	if err != nil {
+	if _, mistake := errors.AsType[outOfRangeError](err); mistake {
+		code = codes.OutOfRange
+	} else if err != nil {
 		if code = status.Code(err); code == codes.Unknown {
 			code = status.FromContextError(err).Code()
 		}
