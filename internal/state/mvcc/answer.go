@@ -101,6 +101,7 @@ type query struct {
 	filters  bool
 	scan     *scan
 	backward bool // the scan goes from the last key to the first
+	rereads  bool // a sorted answer reads its rows twice, because a copy of them would not fit beside it
 	alloc    *allocator
 
 	// countCache and rangeCounts are nil in a Writer, which reads revisions that are not published.
@@ -164,6 +165,10 @@ func (q *query) run(head ident.Revision) (Answer, error) {
 func (q *query) buildMeasured() ([]byte, error) {
 	q.alloc.release()
 	need, err := q.measure()
+	if err == nil && need.scratch > 0 && int64(need.total()) > q.budget.total {
+		q.rereads = true
+		need, err = q.measure()
+	}
 	q.throttle.release()
 	if err == nil && need.total() > unreservedBytes {
 		err = q.await(&q.alloc.reservation, q.ctx, int64(need.total()))

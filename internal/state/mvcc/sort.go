@@ -22,7 +22,9 @@ const itemBytes = 24
 
 // sortsKeysOnly reports whether the list holds only keys and numbers instead of rows. With a limit,
 // most rows will not be returned.
-func (q *query) sortsKeysOnly() bool { return q.r.Limit > 0 && q.r.Target != command.TargetValue }
+func (q *query) sortsKeysOnly() bool {
+	return (q.r.Limit > 0 || q.rereads) && q.r.Target != command.TargetValue
+}
 
 // collectLimit is the number of rows, after the filters, to be collected. etcd applies the limit before
 // sorting if no order is set, but sorts by the target all the same.
