@@ -83,7 +83,8 @@ func (m *Member) summary(ctx context.Context) (any, error) {
 		return nil, err
 	}
 	flags := m.ClientFlags()
-	if o.AuthEnabled {
+	// A root without a password uses a certificate, and --user would ask for a password instead.
+	if root := m.node.Auth().Snapshot().User("root"); o.AuthEnabled && root != nil && !root.NoPassword {
 		flags = append(flags, "--user=root")
 	}
 	return doctor.Summarize(o, flags), nil
