@@ -77,6 +77,7 @@ func (f *Follower) poll(ctx context.Context, changes *source.Stream, following *
 	}
 	warned := ""
 	for tick := time.Tick(lagInterval); ; {
+		f.recordQuestion()
 		err := link.Try(ctx, following.Source, once)
 		switch {
 		case source.NeedsCopy(err) || errors.Is(err, machine.ErrEpoch):

@@ -1,6 +1,7 @@
 package follow
 
 import (
+	"fmt"
 	"slices"
 	"time"
 
@@ -27,6 +28,7 @@ type Status struct {
 
 	spooledBytes int64 // of the revisions that wait in files
 	broken       bool
+	asking       time.Time // since when a question waits for the source; zero if none does
 	// ahead are the source's revisions that this cluster lacks, with the times at which they were first seen.
 	ahead []revisionSample
 }
@@ -48,8 +50,22 @@ func (f *Follower) Status() Status {
 			s.Lag = time.Since(s.ahead[i].at)
 		}
 	}
+	if waited := time.Since(s.asking); !s.asking.IsZero() && waited > sourcePatience && s.Error == "" {
+		s.Leading, s.Error = true, fmt.Sprintf("the source has not answered for %v", waited.Round(time.Second))
+	}
 	s.ahead = nil
 	return s
+}
+
+// sourcePatience is how long the source may be silent, as during an election, before the status says so. The question
+// itself waits much longer.
+const sourcePatience = 3 * time.Second
+
+// recordQuestion records that the source is asked for its revision.
+func (f *Follower) recordQuestion() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.status.asking = time.Now()
 }
 
 // recordLag records the latest revision of the source, and how far this cluster is behind it.
@@ -66,6 +82,7 @@ func (f *Follower) recordLag(latest ident.Revision, changes *source.Stream) {
 		s.ahead = append(s.ahead, revisionSample{latest, now})
 	}
 	s.Leading, s.Latest, s.Asked, s.Error = true, latest, now, ""
+	s.asking = time.Time{}
 	s.Spooled, s.spooledBytes = spooled, bytes
 }
 
