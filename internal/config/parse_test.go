@@ -129,7 +129,7 @@ func TestRefusals(t *testing.T) {
 		{"holdfast", "--election-timeout=50001", "", ErrValue, "from 1 to 50000"},
 		{"holdfast", "--election-timeout=499", "", ErrValue, "--election-timeout is 499, but must be at least five times --heartbeat-interval, which is 100"},
 		{"holdfast", "--grpc-keepalive-timeout=20", "", ErrValue, "must be a duration such as 250ms or 2h from 0s to 24h0m0s"},
-		{"holdfast", "--cache-bytes=1TB", "", ErrValue, "must be a number of bytes such as 1048576 or 64MiB"},
+		{"holdfast", "--cache-bytes=1,5GB", "", ErrValue, "must be a number of bytes such as 1048576 or 64MiB"},
 		{"holdfast", "--cache-bytes=9007199254740992GiB", "", ErrValue, "must be a number of bytes"},
 		{"holdfast", "--log-level=loud", "", ErrValue, "must be debug, info, warn, error, dpanic, panic or fatal"},
 		{"holdfast", "--logger=capnslog", "", ErrValue, "must be zap"},

@@ -149,7 +149,7 @@ func (n *night) floodWithLists() {
 
 func (n *night) deleteKeys() {
 	client, who := n.connect("cleaner", n.Members[2])
-	n.expect(10, `1000 keys were deleted through m3 .*, mostly DeleteRange of /jobs/\* by %s`, who)
+	n.expect(10, `1000 keys were deleted .* at revision \d+, mostly DeleteRange of /jobs/\* by %s`, who)
 	n.must(client.Delete(n.T.Context(), "/jobs/", clientv3.WithPrefix()))
 }
 
@@ -186,7 +186,7 @@ func (n *night) revokeLease() {
 		}
 		n.must(client.Txn(n.T.Context()).Then(puts...).Commit())
 	}
-	n.expect(10, `600 keys were deleted through m2 .*, mostly LeaseRevoke of /nodes/\* by %s`, who)
+	n.expect(10, `600 keys were deleted .*, mostly LeaseRevoke of /nodes/\* by %s`, who)
 	n.must(client.Revoke(n.T.Context(), lease.ID))
 }
 
@@ -194,6 +194,7 @@ func (n *night) revokeLease() {
 func (n *night) failOtherwise() {
 	client, who := n.connect("root", n.Members[1])
 	ctx := n.T.Context()
+	n.expect(1, `%s compacted the history to revision 2`, who)
 	n.must(client.Compact(ctx, 2))
 	n.expect(10, `calls failed on m2`) // only once
 	n.expect(10, `calls failed on m2 .* Range of /future by .*%s; .*future revision`, who)
@@ -251,6 +252,8 @@ func mustHaveEvent(c *membertest.Cluster, client *clientv3.Client, text string) 
 func (n *night) operate() {
 	client, who := n.connect("root", n.Members[0])
 	ctx, maintenance := n.T.Context(), pb.NewMaintenanceClient(client.ActiveConnection())
+	n.expect(1, `%s granted the role root to leaker`, who)
+	n.must(client.UserGrantRole(ctx, "leaker", "root"))
 	n.expect(2, `%s added a member`, who)
 	n.expect(2, `the member at http://%s was added as a learner`, `\S+`)
 	n.expect(2, `the alarm NOSPACE of member 7 was raised`)
@@ -321,7 +324,11 @@ func (n *night) checkStory(browse holdfastpb.BrowseClient) {
 	for _, want := range n.expected {
 		found, pattern := 0, regexp.MustCompile(want.pattern)
 		for _, e := range story.Events {
-			if e.Time >= want.from.UnixMilli() && e.Time <= want.to.UnixMilli() && pattern.MatchString(e.Text) {
+			inTime := e.Time >= want.from.UnixMilli() && e.Time <= want.to.UnixMilli()
+			if e.Until != 0 { // a burst begins with its period
+				inTime = e.Time >= want.from.Truncate(10*time.Second).UnixMilli() && e.Until <= want.to.UnixMilli()
+			}
+			if inTime && pattern.MatchString(e.Text) {
 				found++
 			}
 		}
@@ -366,9 +373,13 @@ func (n *night) checkPermissions(root *clientv3.Client) {
 		if sees := len(overview.Incidents.GetEvents()) > 0; sees != (client == root) {
 			t.Errorf("the overview of %s has the incidents %v", client.Username, overview.Incidents)
 		}
-		for _, kind := range []string{`"crashed"`, `"errors"`, `"deletions"`} {
-			if client == root && strings.Count(overview.Incidents.String(), kind) != 1 {
-				t.Errorf("want one incident of the kind %s: %v", kind, overview.Incidents)
+		kinds := map[string]int{}
+		for _, e := range overview.Incidents.GetEvents() {
+			kinds[e.Kind]++
+		}
+		for kind, topics := range map[string]int{"crashed": 1, "errors": 2, "deletions": 2, "outage": 0} {
+			if client == root && kinds[kind] != topics {
+				t.Errorf("want %d incidents of the kind %s: %v", topics, kind, overview.Incidents)
 			}
 		}
 	}

@@ -109,6 +109,7 @@ type Member struct {
 	// start opens these parts, in this order. After a failed start, the later ones are nil.
 	keys      *crypt.Keyring // nil without --encryption-key
 	record    *record.Record
+	recording atomic.Bool // the member has caught up, so what it applies is news
 	follower  *follow.Follower
 	tracing   *tracing             // nil if tracing is disabled
 	transport *transport.Transport // to the other members
@@ -272,7 +273,7 @@ func (m *Member) openCore(ctx context.Context, o Options) (err error) {
 		Spilled:     m.env.Spilled,
 		Clock:       m.env.Clock,
 		Events:      m.record.Report,
-		OnApplied:   []func(*machine.Pending){m.recordExpiries},
+		OnApplied:   []func(*machine.Pending){m.recordExpiries, m.recordDeletions},
 		Bootstrap:   func(dir *datadir.Dir) (wiring.Bootstrap, error) { return m.bootstrap(ctx, dir) },
 		Resume:      func(dir *datadir.Dir, d survey.Directory) (wiring.Bootstrap, error) { return m.enter(ctx, dir, d) },
 		Transport:   m.newTransport, AwaitKey: m.startup.awaitPlugin(ctx), Opened: m.useScratch, Canceled: ctx.Err,
@@ -399,6 +400,8 @@ func (m *Member) serveClients() error {
 		Tokens:         tokens,
 		Naming:         m.certs.naming(),
 		Secured:        m.certs.client.Track,
+		Refused:        m.recordRefusal,
+		Findings:       m.ownFindings,
 		MinLeaseTTL:    minLeaseTTL(c),
 		QuotaBytes:     quota,
 

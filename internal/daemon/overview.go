@@ -98,19 +98,26 @@ func (m *Member) report(ctx context.Context) ([]byte, error) {
 	if state.Leader == 0 {
 		d.LeaderlessNanoseconds = int64(time.Since(state.Leaderless))
 	}
-	add := func(b *tlsconf.Builder, peer bool, file string) {
-		if b != nil && b.Certificate() != nil {
-			d.Certificates = append(d.Certificates, &holdfastpb.MemberCertificate{Peer: peer, NotAfter: b.Certificate().NotAfter.Unix(), Renews: file == ""}) // generated ones are renewed
-		}
-	}
-	add(m.certs.client, false, m.config.CertFile)
-	add(m.certs.peer, true, m.config.PeerCertFile)
+	d.Certificates = m.shownCertificates()
 	m.reportList(d)
 	backups, _ := m.record.Backups()
 	for _, at := range backups {
 		d.BackupTimes = append(d.BackupTimes, at.Unix())
 	}
 	return m.server.Report(ctx, d)
+}
+
+// shownCertificates describes the certificates that the member shows to clients and to peers.
+func (m *Member) shownCertificates() (list []*holdfastpb.MemberCertificate) {
+	add := func(b *tlsconf.Builder, peer bool, file string) {
+		if b != nil && b.Certificate() != nil {
+			list = append(list, &holdfastpb.MemberCertificate{Peer: peer, NotAfter: b.Certificate().NotAfter.Unix(),
+				Renews: file == ""}) // generated ones are renewed
+		}
+	}
+	add(m.certs.client, false, m.config.CertFile)
+	add(m.certs.peer, true, m.config.PeerCertFile)
+	return list
 }
 
 // errOtherVersion is the error for a member whose version has no reports.

@@ -2,12 +2,18 @@ package daemon
 
 import (
 	"context"
+	"net"
 	"time"
+
+	dto "github.com/prometheus/client_model/go"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"holdfast/internal/api/server"
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/config"
+	"holdfast/internal/feature/diagnose/doctor"
 	"holdfast/internal/feature/diagnose/record"
+	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/metric"
 	"holdfast/internal/state/machine"
@@ -45,9 +51,45 @@ func (m *Member) recordExpiries(p *machine.Pending) {
 	}
 }
 
+// staleDeletions is the age of the entries with which a follower catches up. Their deletions would look like a burst.
+const staleDeletions = time.Minute
+
+// recordDeletions is called for each applied batch.
+func (m *Member) recordDeletions(p *machine.Pending) {
+	for _, d := range p.Deletions() {
+		if m.recording.Load() && (time.Since(time.Unix(0, d.Wall)) < staleDeletions || m.node.Status().Leading) {
+			m.record.Calls.AddDeletion(d)
+		}
+	}
+}
+
+// recordRefusal counts a client whose TLS handshake has failed.
+func (m *Member) recordRefusal(from net.Addr, err error) {
+	reason, name := m.certs.client.Refusal(err)
+	if reason == "" {
+		return
+	}
+	failure := record.Failure{Reason: reason, Connection: true, Denied: true}
+	m.record.Calls.AddFailure(failure, func() *holdfastpb.ClientLoad {
+		host, _, _ := net.SplitHostPort(from.String()) // empty for a Unix socket
+		return &holdfastpb.ClientLoad{User: name, Address: host}
+	})
+}
+
+// ownFindings is server.Options.Findings.
+func (m *Member) ownFindings(status *pb.StatusResponse, metrics []*dto.MetricFamily) map[string]string {
+	var members []*pb.Member
+	for _, one := range m.node.Replica.Machine().Members() {
+		members = append(members, &pb.Member{ID: uint64(one.ID), Name: one.Name, PeerURLs: one.PeerURLs})
+	}
+	details := &holdfastpb.MemberDetails{Certificates: m.shownCertificates()}
+	return doctor.OwnFindings(m.config.Name, members, status, details, metrics)
+}
+
 // recordChanges records changes of members, alarms and so on until the member stops. It is called when the member has
 // caught up, so that replayed entries do not count as news.
 func (m *Member) recordChanges() {
+	m.recording.Store(true)
 	last := m.recordedState()
 	// A divergence or a damaged store shows during the start, and is news all the same.
 	last.Quarantine, last.Divergence = "", ""
@@ -66,5 +108,5 @@ func (m *Member) recordChanges() {
 func (m *Member) recordedState() record.State {
 	return record.State{Self: m.node.MemberID(), Members: m.node.Replica.Machine().Members(), Alarms: m.node.Alarms(),
 		Version: m.node.Applied().MachineVersion, Quarantine: m.core.Guard().Quarantine(),
-		Divergence: m.core.Guard().Divergence()}
+		Divergence: m.core.Guard().Divergence(), Revoked: m.certs.client.Revocations()}
 }

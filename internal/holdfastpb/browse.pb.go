@@ -2078,15 +2078,24 @@ func (x *EventsResponse) GetGaps() []*RecordGap {
 
 // RecordedEvent is also the stored form of an event.
 type RecordedEvent struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Time          int64                  `protobuf:"varint,1,opt,name=time,proto3" json:"time,omitempty"` // by the clock of the member
-	Kind          string                 `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
-	Member        string                 `protobuf:"bytes,3,opt,name=member,proto3" json:"member,omitempty"` // the name of the member that recorded it
-	Text          string                 `protobuf:"bytes,4,opt,name=text,proto3" json:"text,omitempty"`     // a sentence without control characters; in a response it includes the cause
-	Cause         string                 `protobuf:"bytes,5,opt,name=cause,proto3" json:"cause,omitempty"`
-	Peer          string                 `protobuf:"bytes,6,opt,name=peer,proto3" json:"peer,omitempty"`          // the name of the other end of a link, or of the previous leader
-	Subject       string                 `protobuf:"bytes,7,opt,name=subject,proto3" json:"subject,omitempty"`    // the same in all members' events about one thing
-	Incident      bool                   `protobuf:"varint,8,opt,name=incident,proto3" json:"incident,omitempty"` // something went wrong; not stored
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Time     int64                  `protobuf:"varint,1,opt,name=time,proto3" json:"time,omitempty"` // by the clock of the member
+	Kind     string                 `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
+	Member   string                 `protobuf:"bytes,3,opt,name=member,proto3" json:"member,omitempty"` // the name of the member that recorded it
+	Text     string                 `protobuf:"bytes,4,opt,name=text,proto3" json:"text,omitempty"`     // a sentence without control characters; in a response it includes the cause
+	Cause    string                 `protobuf:"bytes,5,opt,name=cause,proto3" json:"cause,omitempty"`
+	Peer     string                 `protobuf:"bytes,6,opt,name=peer,proto3" json:"peer,omitempty"`          // the name of the other end of a link, or of the previous leader
+	Subject  string                 `protobuf:"bytes,7,opt,name=subject,proto3" json:"subject,omitempty"`    // the same in all members' events about one thing
+	Incident bool                   `protobuf:"varint,8,opt,name=incident,proto3" json:"incident,omitempty"` // something went wrong; not stored
+	// An episode, such as a burst, begins at time and is known to have lasted until this time. Otherwise it is 0.
+	Until         int64  `protobuf:"varint,9,opt,name=until,proto3" json:"until,omitempty"`
+	Lasts         bool   `protobuf:"varint,10,opt,name=lasts,proto3" json:"lasts,omitempty"`                                      // the episode was not over then
+	Amount        int64  `protobuf:"varint,11,opt,name=amount,proto3" json:"amount,omitempty"`                                    // its total, such as the deleted keys; of a pause, the milliseconds
+	Topic         string `protobuf:"bytes,12,opt,name=topic,proto3" json:"topic,omitempty"`                                       // tells events of one kind apart: the id of a finding, a prefix, a reason or a caller
+	Culprit       string `protobuf:"bytes,13,opt,name=culprit,proto3" json:"culprit,omitempty"`                                   // the end of the sentence that names this member's client; in a response, text includes it
+	CulpritAmount int64  `protobuf:"varint,14,opt,name=culprit_amount,json=culpritAmount,proto3" json:"culprit_amount,omitempty"` // how much of amount came from this member's clients
+	Advice        string `protobuf:"bytes,15,opt,name=advice,proto3" json:"advice,omitempty"`                                     // in a response, text includes it
+	Merged        bool   `protobuf:"varint,16,opt,name=merged,proto3" json:"merged,omitempty"`                                    // another event tells this one too, so a list for people may leave it out; not stored
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2173,6 +2182,62 @@ func (x *RecordedEvent) GetSubject() string {
 func (x *RecordedEvent) GetIncident() bool {
 	if x != nil {
 		return x.Incident
+	}
+	return false
+}
+
+func (x *RecordedEvent) GetUntil() int64 {
+	if x != nil {
+		return x.Until
+	}
+	return 0
+}
+
+func (x *RecordedEvent) GetLasts() bool {
+	if x != nil {
+		return x.Lasts
+	}
+	return false
+}
+
+func (x *RecordedEvent) GetAmount() int64 {
+	if x != nil {
+		return x.Amount
+	}
+	return 0
+}
+
+func (x *RecordedEvent) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *RecordedEvent) GetCulprit() string {
+	if x != nil {
+		return x.Culprit
+	}
+	return ""
+}
+
+func (x *RecordedEvent) GetCulpritAmount() int64 {
+	if x != nil {
+		return x.CulpritAmount
+	}
+	return 0
+}
+
+func (x *RecordedEvent) GetAdvice() string {
+	if x != nil {
+		return x.Advice
+	}
+	return ""
+}
+
+func (x *RecordedEvent) GetMerged() bool {
+	if x != nil {
+		return x.Merged
 	}
 	return false
 }
@@ -2968,7 +3033,7 @@ const file_internal_holdfastpb_browse_proto_rawDesc = "" +
 	"\x06header\x18\x01 \x01(\v2\x1b.holdfast.v1.ResponseHeaderR\x06header\x122\n" +
 	"\x06events\x18\x02 \x03(\v2\x1a.holdfast.v1.RecordedEventR\x06events\x12\x12\n" +
 	"\x04more\x18\x03 \x01(\bR\x04more\x12*\n" +
-	"\x04gaps\x18\x04 \x03(\v2\x16.holdfast.v1.RecordGapR\x04gaps\"\xc3\x01\n" +
+	"\x04gaps\x18\x04 \x03(\v2\x16.holdfast.v1.RecordGapR\x04gaps\"\x8e\x03\n" +
 	"\rRecordedEvent\x12\x12\n" +
 	"\x04time\x18\x01 \x01(\x03R\x04time\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x16\n" +
@@ -2977,7 +3042,16 @@ const file_internal_holdfastpb_browse_proto_rawDesc = "" +
 	"\x05cause\x18\x05 \x01(\tR\x05cause\x12\x12\n" +
 	"\x04peer\x18\x06 \x01(\tR\x04peer\x12\x18\n" +
 	"\asubject\x18\a \x01(\tR\asubject\x12\x1a\n" +
-	"\bincident\x18\b \x01(\bR\bincident\"S\n" +
+	"\bincident\x18\b \x01(\bR\bincident\x12\x14\n" +
+	"\x05until\x18\t \x01(\x03R\x05until\x12\x14\n" +
+	"\x05lasts\x18\n" +
+	" \x01(\bR\x05lasts\x12\x16\n" +
+	"\x06amount\x18\v \x01(\x03R\x06amount\x12\x14\n" +
+	"\x05topic\x18\f \x01(\tR\x05topic\x12\x18\n" +
+	"\aculprit\x18\r \x01(\tR\aculprit\x12%\n" +
+	"\x0eculprit_amount\x18\x0e \x01(\x03R\rculpritAmount\x12\x16\n" +
+	"\x06advice\x18\x0f \x01(\tR\x06advice\x12\x16\n" +
+	"\x06merged\x18\x10 \x01(\bR\x06merged\"S\n" +
 	"\tRecordGap\x12\x16\n" +
 	"\x06member\x18\x01 \x01(\tR\x06member\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x16\n" +

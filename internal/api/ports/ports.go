@@ -60,6 +60,7 @@ type Options struct {
 
 	Stats    stats.Handler                   // gets the events of every call; may be nil
 	Secured  func(*tls.Conn)                 // called after the TLS handshake of each client; may be nil
+	Refused  func(from net.Addr, err error)  // called after each one that has failed; may be nil
 	WrapHTTP func(http.Handler) http.Handler // wraps the paths of the API; may be nil
 }
 
@@ -123,6 +124,7 @@ func (s *Set) Serve(l net.Listener, secure *tls.Config, plain bool, kind Kind) e
 		TLS:           secure,
 		Plain:         plain,
 		Secured:       s.o.Secured,
+		Refused:       s.o.Refused,
 		Mixed:         separateMixed,
 		Slots:         cmp.Or(s.sharedSlots[kind], listener.NewSlots(int(s.o.Settings.MaxConnections))),
 		MaxHandshakes: int(s.o.Settings.MaxHandshakes),

@@ -8,13 +8,14 @@ import (
 	"sync/atomic"
 	"time"
 
+	dto "github.com/prometheus/client_model/go"
+
 	"holdfast/internal/feature/diagnose/activity"
 	"holdfast/internal/feature/diagnose/record"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/event"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/listener"
-	"holdfast/internal/state/command"
 )
 
 // activityRecorder collects this member's request statistics for Browse.Busiest and for the record.
@@ -69,24 +70,9 @@ func (r *activityRecorder) record(ctx context.Context, m *method, c *finishedCal
 		return
 	}
 	r.times[m.activityKind].Observe(took)
-	recorded := &r.s.o.Record.Calls
-	if !r.slow.Qualifies(took) && !recorded.IsSlowest(took) {
-		return
-	}
-	call := activity.Call{Began: c.start, Took: took, Method: m.full, Client: listener.RemoteAddress(ctx),
-		User: cmp.Or(c.login, r.s.Access.UserOf(ctx)), Request: describe(m.name, c.request)}
-	r.slow.Observe(call)
-	recorded.SetSlowest(slowCallOf(call, ""))
-}
-
-// recordTxnReads records the reads of a transaction that only reads.
-func (r *activityRecorder) recordTxnReads(t *command.Txn) {
-	for _, branch := range [2][]command.Op{t.Success, t.Failure} {
-		for i := range branch {
-			if op := branch[i].Range; op != nil {
-				r.reads.Observe(op.Interval)
-			}
-		}
+	if r.slow.Qualifies(took) {
+		r.slow.Observe(activity.Call{Began: c.start, Took: took, Method: m.full, Client: listener.RemoteAddress(ctx),
+			User: cmp.Or(c.login, r.s.Access.UserOf(ctx)), Request: describe(m.name, c.request)})
 	}
 }
 
@@ -119,12 +105,21 @@ func (r *activityRecorder) run() {
 		case <-time.After(time.Until(due)):
 		}
 		r.reportPause(time.Since(due))
-		r.reads.Tick()
-		r.slow.Tick()
 		r.s.o.Record.Calls.Tick()
 		if !time.Now().Truncate(record.Interval).Equal(last.at.Truncate(record.Interval)) {
 			r.endPeriod(&last, r.totals(), record.Interval)
+			r.recordFindings(last.families)
 		}
+	}
+}
+
+// recordFindings lets the doctor examine the metrics that were gathered for a period anyway.
+func (r *activityRecorder) recordFindings(metrics []*dto.MetricFamily) {
+	if r.s.o.Findings == nil {
+		return
+	}
+	if status, err := (&maintenanceServer{s: r.s}).Status(context.Background(), nil); err == nil {
+		r.s.o.Record.SetFindings(r.s.o.Findings(status, metrics))
 	}
 }
 
@@ -136,7 +131,7 @@ func (r *activityRecorder) reportPause(late time.Duration) {
 	}
 	what := event.Textf("%v had not run for %.1f s: it was frozen, or short of CPU or memory",
 		r.s.node.MemberID(), late.Seconds())
-	r.s.o.Record.Report(event.Event{Kind: event.Paused, What: what})
+	r.s.o.Record.Report(event.Event{Kind: event.Paused, What: what, Amount: late.Milliseconds()})
 }
 
 // endPeriod records the time between two readings, and replaces the earlier one. The end is rounded down to unit.
@@ -157,6 +152,9 @@ func (r *activityRecorder) endPeriod(last *totals, now totals, unit time.Duratio
 	}
 	period.Point.Time = now.at.Truncate(unit).UnixMilli()
 	period.Start = min(period.Start, period.Point.Time-1)
+	if call, ok := r.slow.EndPeriod(); ok {
+		period.Slowest = append(period.Slowest, slowCallOf(call, ""))
+	}
 	r.s.o.Record.AddPeriod(period)
 	*last = now
 

@@ -60,7 +60,7 @@ func (s *Server) endCall(ctx context.Context, m *method, start time.Time, err er
 		s.reportOperation(ctx, m, decoded)
 	}
 	if decoded != nil && err == nil {
-		s.reportLostAccess(ctx, decoded)
+		s.reportAccess(ctx, decoded)
 	}
 	s.auditRefusal(ctx, m, err, request, decoded)
 }

@@ -26,6 +26,7 @@ import (
 
 // sampleCall offers a finished call to the record.
 func (s *Server) sampleCall(ctx context.Context, m *method, c *finishedCall, took time.Duration) {
+	s.countFailure(ctx, m, c)
 	if m.waits || m.asksAll {
 		took = 0 // waiting for a lock or for other members is no load
 	}
@@ -39,16 +40,44 @@ func (s *Server) sampleCall(ctx context.Context, m *method, c *finishedCall, too
 	row.Calls, row.Bytes, row.Seconds = 1, float32(bytes), float32(took.Seconds())
 	switch {
 	case c.err == nil:
+		s.sampleReads(m.name, c, weight)
 	case metLimit(c.err):
 		row.Errors, row.Refused = 1, 1
-	case isRoutine(m, c.err):
-		row.Errors = 1
 	default:
 		row.Errors = 1
-		s.o.Record.Calls.AddFailure(row, weight, reasonOf(c.err))
-		return
 	}
 	s.o.Record.Calls.Add(row, weight)
+}
+
+// sampleReads keeps the exact keys that a sampled call has read, for Browse.Busiest.
+func (s *Server) sampleReads(method string, c *finishedCall, weight float32) {
+	if strings.HasPrefix(method, "Range") {
+		s.activity.reads.Add(keysOf(method, c.request), float64(weight))
+	}
+	if !c.readOnly {
+		return
+	}
+	if t, _, err := command.DecodeTxnWithin(c.request, maxSampledOps); err == nil {
+		for _, op := range slices.Concat(t.Success, t.Failure) {
+			if op.Range != nil {
+				s.activity.reads.Add(op.Range.Interval, float64(weight))
+			}
+		}
+	}
+}
+
+// countFailure tells the record of a call whose error may show a fault. A call that was sent to another member has not
+// failed, and the member's own events tell why it was.
+func (s *Server) countFailure(ctx context.Context, m *method, c *finishedCall) {
+	if c.err == nil || metLimit(c.err) || isRoutine(m, c.err) || errors.Is(c.err, errTryAnother) {
+		return
+	}
+	denied := isDenial(c.err) || errors.Is(c.err, rpctypes.ErrGRPCAuthFailed)
+	s.o.Record.Calls.AddFailure(record.Failure{Reason: reasonOf(c.err), Denied: denied}, func() *holdfastpb.ClientLoad {
+		row := s.describeCall(ctx, m.name, c.request)
+		row.User = cmp.Or(c.login, row.User)
+		return row
+	})
 }
 
 // metLimit reports whether a call was refused at a limit. etcd's errors for two limits have the code InvalidArgument.

@@ -11,6 +11,7 @@ import (
 	"holdfast/internal/api/renewal"
 	"holdfast/internal/api/requestmem"
 	"holdfast/internal/api/rpcerror"
+	"holdfast/internal/cluster/health"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/machine"
@@ -164,7 +165,11 @@ func directRange(s *Server, m *method) grpcserver.DirectHandler {
 	return func(call *grpcserver.Call) bool {
 		start := time.Now()
 		r, _, err := command.DecodeRange(call.Request())
-		if err != nil || !r.Serializable && (!s.node.Current() || s.moved() != nil) || r.Check() != nil {
+		if err != nil || r.Check() != nil {
+			return false
+		}
+		v, _ := s.Verdict()
+		if v.Has(health.RefusesData) || !r.Serializable && (!s.node.Current() || v.Has(health.RefusesCurrent)) {
 			return false
 		}
 		read, ok := s.node.KV().CachedRange(&r)
@@ -183,7 +188,6 @@ func directRange(s *Server, m *method) grpcserver.DirectHandler {
 			p.fail(err)
 			return true
 		}
-		s.activity.reads.Observe(r.Interval)
 		p.sendSmall(read.Revision, read.Body, read.Count, false)
 		return true
 	}

@@ -119,7 +119,6 @@ func (s *Server) readTxn(ctx context.Context, t *command.Txn) (*answer, error) {
 		done()
 		return nil, rpcerror.Status(err)
 	}
-	s.activity.recordTxnReads(t)
 	if len(reply.Gaps) == 0 {
 		a := s.newAnswer(int64(reply.Revision), reply.Body)
 		a.ofReadTxn = true
@@ -148,6 +147,7 @@ func (s *Server) compact(ctx context.Context, request []byte) (*answer, error) {
 	if err != nil {
 		return nil, err
 	}
+	s.reportCompaction(ctx, c.Revision)
 	if c.Physical {
 		if err := s.node.WaitCompacted(ctx, c.Revision); err != nil {
 			return nil, s.readFailed(err)
@@ -188,7 +188,6 @@ func (s *Server) rangeKeys(ctx context.Context, request []byte) (*answer, error)
 	if a.lazy != nil {
 		a.lazy.whileAllowed(who, &auth.Read{Interval: r.Interval})
 	}
-	s.activity.reads.Observe(r.Interval)
 	return a, nil
 }
 

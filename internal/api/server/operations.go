@@ -6,6 +6,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"holdfast/internal/lib/event"
+	"holdfast/internal/lib/ident"
 )
 
 // operations are the calls of administrators that become events, by the names of their methods.
@@ -40,10 +41,23 @@ func (s *Server) reportOperation(ctx context.Context, m *method, request any) {
 	s.o.Record.Report(event.Event{Kind: event.Operation, What: what})
 }
 
-// reportLostAccess records a successful call that takes access away, because it explains the errors that follow.
-func (s *Server) reportLostAccess(ctx context.Context, request any) {
+// reportCompaction records who has compacted the history. The story folds the regular compactions of a caller.
+func (s *Server) reportCompaction(ctx context.Context, revision ident.Revision) {
+	caller := s.describeCaller(ctx)
+	what := event.Textf("%s compacted the history to revision %d through %v", caller, revision, s.node.MemberID())
+	s.o.Record.Report(event.Event{Kind: event.Compaction, What: what, Topic: caller})
+}
+
+// reportAccess records a successful call that grants the role root. It also records one that takes access away,
+// because that explains the errors that follow.
+func (s *Server) reportAccess(ctx context.Context, request any) {
 	var did string
 	switch r := request.(type) {
+	case *pb.AuthUserGrantRoleRequest:
+		if r.Role != "root" {
+			return
+		}
+		did = "granted the role root to " + r.User
 	case *pb.AuthUserDeleteRequest:
 		did = "deleted the user " + r.Name
 	case *pb.AuthUserChangePasswordRequest:

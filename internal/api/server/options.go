@@ -5,10 +5,13 @@ import (
 	"context"
 	"crypto/tls"
 	"math"
+	"net"
 	"net/http"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	dto "github.com/prometheus/client_model/go"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.uber.org/zap"
 	"google.golang.org/grpc/stats"
 
@@ -71,6 +74,9 @@ type Options struct {
 	Archive *history.Archive // history that the store has compacted; nil without an archive
 	Times   *revtime.Index   // when revisions were made; nil means unknown
 
+	// Findings returns the doctor's findings in the member's status and metrics, for the record. It may be nil.
+	Findings func(*pb.StatusResponse, []*dto.MetricFamily) map[string]string
+
 	MinLeaseTTL    int64         // in seconds; shorter TTLs are raised to it; default 2, as in etcd
 	RequestTimeout time.Duration // of a health check's read; default 7 s
 	ReadTime       time.Duration // for a client to read a large answer while others wait for the budget; see readRate
@@ -79,7 +85,8 @@ type Options struct {
 	Tokens access.Tokens  // which tokens callers get; default simple tokens
 	Naming tlsconf.Naming // how a client's verified certificate identifies its user
 
-	Secured func(*tls.Conn) // called after the TLS handshake of each client; may be nil
+	Secured func(*tls.Conn)                // called after the TLS handshake of each client; may be nil
+	Refused func(from net.Addr, err error) // called after each one that has failed; may be nil
 
 	Stats stats.Handler // gets the events of every call, for tracing; may be nil
 

@@ -48,7 +48,7 @@ func (o *overviewServer) overview(ctx context.Context, withIncidents bool) (*hol
 			q := &holdfastpb.EventsRequest{Since: since, Limit: record.MaxEvents, Incidents: true}
 			incidents, _ = o.s.story(ctx, q) // the present state is of use without them
 			if incidents != nil {
-				incidents.Events = record.NewestOfEachKind(incidents.Events)
+				incidents.Events = record.Notable(incidents.Events)
 			}
 		})
 	}

@@ -32,17 +32,17 @@ type busyRead struct {
 // minutes, the slowest calls, and the latest sample of its request rates and resource use.
 func (r *activityRecorder) report() activityReport {
 	windowStart, _ := r.windowStart()
-	samples, coveredSince := r.reads.Since(windowStart)
+	samples := r.reads.Since(windowStart)
 	// Reads are sampled: each sample stands for Weight reads. Add them up by key range.
 	type interval struct{ key, end string }
-	readCounts := map[interval]int64{}
+	readCounts := map[interval]float64{}
 	for _, read := range samples {
 		key, end := read.Interval.Wire()
 		readCounts[interval{string(key), string(end)}] += read.Weight
 	}
-	result := activityReport{Seconds: max(time.Since(coveredSince).Seconds(), 1), Slowest: r.slow.Calls()}
+	result := activityReport{Seconds: max(time.Since(windowStart).Seconds(), 1), Slowest: r.slow.Calls()}
 	for keys, count := range readCounts {
-		result.Reads = append(result.Reads, busyRead{[]byte(keys.key), []byte(keys.end), count})
+		result.Reads = append(result.Reads, busyRead{[]byte(keys.key), []byte(keys.end), int64(count + 0.5)})
 	}
 	result.Now = r.latest()
 	return result

@@ -19,6 +19,7 @@ type totals struct {
 	roundTrips map[string]*dto.Histogram // by peer
 	seconds    float64                   // of all processors
 	now        activity.Point
+	families   []*dto.MetricFamily
 }
 
 // totals reads the member's counters and gauges. The difference of two results gives the rates and latencies between
@@ -36,8 +37,8 @@ func (r *activityRecorder) totals() totals {
 	t.now = activity.Point{At: t.at, Revision: r.s.node.KV().Revision(), Watchers: watch.Watchers}
 	sizes := r.s.node.Sizes()
 	t.now.Disk, t.now.Live = sizes.Disk, sizes.Live
-	families, _ := r.s.o.Metrics.Gather() // a partial result is used
-	for _, f := range families {
+	t.families, _ = r.s.o.Metrics.Gather() // a partial result is used
+	for _, f := range t.families {
 		if len(f.Metric) == 0 {
 			continue
 		}

@@ -211,7 +211,7 @@ func New(n Node, o Options) *Server {
 	s.registerServices()
 	s.Ports = ports.New(ports.Options{
 		Settings: o.Settings, Logger: o.Logger, Stats: o.Stats, Secured: o.Secured, WrapHTTP: o.WrapHTTP,
-		Register: s.Register, Codec: s.codec, Claim: s.Claim, Panicked: s.stopAfterPanic,
+		Register: s.Register, Codec: s.codec, Claim: s.Claim, Panicked: s.stopAfterPanic, Refused: o.Refused,
 	})
 	s.installPaths()
 	s.registry.MustRegister(o.Metrics)

@@ -37,7 +37,6 @@ func (s *Server) rangeStream(stream grpc.ServerStream, request []byte) error {
 	if err != nil {
 		return err
 	}
-	s.activity.reads.Observe(r.Interval)
 	// A client that does not read must not keep old versions from being deleted for ever.
 	late := status.Errorf(codes.DeadlineExceeded, "the stream was not read to its end within %v: read faster, or ask for less at a time", s.o.Settings.ViewMaxAge)
 	return s.sendWithTimeout(late, nil, view.Close, func(func()) error {

@@ -257,6 +257,7 @@ func (w *watchCall) createWatch(f access.Freshness, r *pb.WatchCreateRequest) er
 		return err
 	default:
 		w.s.auditRefusal(ctx, &method{name: "Watch"}, err, nil, r)
+		w.s.countFailure(ctx, w.m, &finishedCall{err: err})
 		w.stream.Reject(err.Error())
 	}
 	return nil

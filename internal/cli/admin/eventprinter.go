@@ -33,13 +33,24 @@ type eventJSON struct {
 	Peer     string    `json:"peer,omitempty"`
 	Text     string    `json:"text"`
 	Incident bool      `json:"incident"`
+	Until    time.Time `json:"until,omitzero"`
+	Lasts    bool      `json:"lasts,omitempty"`
+	Topic    string    `json:"topic,omitempty"`
+	Merged   bool      `json:"merged,omitempty"`
 }
 
 // Print prints a story. What it lacks goes to the standard error, or with JSON into lines of the kind "gap".
 func (p *EventPrinter) Print(story *holdfastpb.EventsResponse) error {
 	var lines, gaps []eventJSON
 	for _, e := range story.Events {
-		lines = append(lines, eventJSON{time.UnixMilli(e.Time).UTC(), e.Kind, e.Member, e.Peer, e.Text, e.Incident})
+		line := eventJSON{Time: time.UnixMilli(e.Time).UTC(), Kind: e.Kind, Member: e.Member, Peer: e.Peer,
+			Text: e.Text, Incident: e.Incident, Lasts: e.Lasts, Topic: e.Topic, Merged: e.Merged}
+		if e.Until != 0 {
+			line.Until = time.UnixMilli(e.Until).UTC()
+		}
+		if p.JSON || !e.Merged {
+			lines = append(lines, line)
+		}
 	}
 	now := time.Now().UTC().Truncate(time.Millisecond)
 	for _, gap := range story.Gaps {
@@ -80,7 +91,9 @@ func (p *EventPrinter) sentences(events []eventJSON) string {
 				p.day = day
 				fmt.Fprintln(&b, day)
 			}
-			when = local.Format(time.TimeOnly)
+			if time.Since(e.Time) < 23*time.Hour { // --at takes a time of day for the last such time
+				when = local.Format(time.TimeOnly)
+			}
 		}
 		if e.Incident {
 			text = screen.Paint(terminal.Yellow, text)

@@ -145,7 +145,8 @@ func (o *eventsOptions) show(ctx context.Context, source record.Source, q *holdf
 			what = "incidents"
 		}
 		stderr := printer.Command.ErrOrStderr()
-		fmt.Fprintf(stderr, "No %s are recorded in this period. --since goes further back.\n", what)
+		fmt.Fprintf(stderr, "No %s are recorded in this period: %s. --since goes further back.\n",
+			what, cmdline.DescribePeriod(q.Since, q.Until))
 	}
 	return printer.Print(story)
 }

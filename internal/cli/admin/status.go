@@ -139,10 +139,11 @@ const shownIncidents = 5
 // incidentLines returns the newest incidents under a heading, and the kinds of the others. room limits the lines
 // below the heading. It returns "" if there are none.
 func incidentLines(incidents []doctor.Incident, room int, screen terminal.Screen) string {
+	incidents = slices.DeleteFunc(slices.Clone(incidents), func(i doctor.Incident) bool { return i.Merged })
 	if len(incidents) == 0 || room == 0 {
 		return ""
 	}
-	text := "\nLatest incidents, one of each kind (\"holdfast events\" shows all):\n"
+	text := "\nLatest incidents of each kind (\"holdfast events\" shows all):\n"
 	var earlier []string
 	if len(incidents) > room {
 		room-- // for the line with the earlier ones

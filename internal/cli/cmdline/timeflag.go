@@ -64,3 +64,15 @@ func ParsePeriod(since, until string, length time.Duration, now time.Time) (star
 	}
 	return max(first.UnixMilli(), 0), end, nil
 }
+
+// DescribePeriod returns a result of ParsePeriod in words, because a time of day may have meant yesterday.
+func DescribePeriod(start, end int64) string {
+	until := "now"
+	if end != 0 {
+		until = timetext.Format(time.UnixMilli(end))
+	}
+	if start == 0 {
+		return "until " + until
+	}
+	return "from " + timetext.Format(time.UnixMilli(start)) + " until " + until
+}

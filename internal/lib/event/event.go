@@ -40,7 +40,7 @@ const (
 	Upgraded     Kind = "upgraded"
 	Backup       Kind = "backup"
 	Operation    Kind = "operation" // an administrator's call
-	Access       Kind = "access"    // an administrator's call that can lock clients out
+	Access       Kind = "access"    // a change that can lock clients out, or that grants the role root
 	Throttled    Kind = "throttled"
 	Refused      Kind = "refused"
 	Errors       Kind = "errors"
@@ -51,6 +51,10 @@ const (
 	Deletions    Kind = "deletions"
 	Expiries     Kind = "expiries"
 	RecordsLost  Kind = "records-lost"
+	Finding      Kind = "finding"    // of the doctor, in the member's own state
+	Compaction   Kind = "compaction" // by a client
+	Restarts     Kind = "restarts"   // stands for the runs of a restart loop
+	Outage       Kind = "outage"     // not stored; it follows from the events of all members
 )
 
 // Event is something that has happened at this member just now. It must contain no value and no password.
@@ -61,6 +65,8 @@ type Event struct {
 	Peer  ident.MemberID // the other end of a link, or the previous leader
 	// Subject is set if several members may report the same event. It names what has changed, such as one alarm.
 	Subject string
+	Topic   string // of a compaction: its caller
+	Amount  int64  // of a pause: its milliseconds
 }
 
 // Text is a format with its arguments. The sink replaces each ident.MemberID among them by the member's name.

@@ -86,6 +86,9 @@ func (p *Port) detect(conn *Conn, pending *pendingConn) (*branch, error) {
 		if notTLS, ok := errors.AsType[tls.RecordHeaderError](err); ok && notTLS.Conn != nil {
 			writeTLSRequired(notTLS.Conn)
 		}
+		if p.o.Refused != nil {
+			p.o.Refused(conn.raw.RemoteAddr(), err)
+		}
 		if p.o.Peers != nil {
 			err = fmt.Errorf("TLS: %w", err)
 		}

@@ -56,7 +56,8 @@ type Options struct {
 	Plain bool        // clients may connect without TLS
 	Mixed bool        // HTTP/2 clients that also offered HTTP/1 by ALPN go to the listener Mixed
 
-	Secured func(*tls.Conn) // called after each TLS handshake; may be nil
+	Secured func(*tls.Conn)                // called after each TLS handshake; may be nil
+	Refused func(from net.Addr, err error) // called after each one that has failed; may be nil
 
 	Slots         *Slots // limits open connections; nil for no limit
 	MaxHandshakes int    // limit of connections whose protocol is unknown; 0 for none

@@ -29,10 +29,17 @@ func (b *Builder) verify(m *material, s tls.ConnectionState, of side) error {
 	if len(s.PeerCertificates) == 0 {
 		return nil // crypto/tls has checked that no certificate is required
 	}
-	if err := m.checkRevoked(of, s.PeerCertificates, s.VerifiedChains); err != nil || m.fromSecret(s.VerifiedChains) {
-		return err
-	}
 	leaf := s.PeerCertificates[0]
+	if err := m.checkRevoked(of, s.PeerCertificates, s.VerifiedChains); err != nil {
+		return refusedError{err, "the certificate is revoked", leaf}
+	}
+	if err := b.checkNames(leaf, of); err != nil && !m.fromSecret(s.VerifiedChains) {
+		return refusedError{err, "the certificate has none of the allowed names", leaf}
+	}
+	return nil
+}
+
+func (b *Builder) checkNames(leaf *x509.Certificate, of side) error {
 	validFor := func(name string) bool { return leaf.VerifyHostname(name) == nil }
 	if len(b.o.AllowedNames) > 0 && !slices.ContainsFunc(b.o.AllowedNames, validFor) {
 		return fmt.Errorf("the %s's certificate (%s) has none of the allowed names: %s", of, describe(leaf), strings.Join(b.o.AllowedNames, ", "))

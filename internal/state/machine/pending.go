@@ -105,6 +105,7 @@ type Pending struct {
 	entry         command.Entry
 	replies       []Reply
 	expiredKeys   [][]byte
+	deletions     []Deletion
 	revisionTimes []RevisionTime
 	executor      executor
 	begun         bool
@@ -124,7 +125,7 @@ func (m *Machine) Begin(local Local) *Pending {
 	p.members, p.confState, p.alarms = m.members.Load(), m.confState.Load(), m.alarms.Load()
 	p.readers, p.following, p.backups = m.readers.Load(), m.following.Load(), nil
 	p.checkpoints, p.revisionTimes = p.checkpoints[:0], p.revisionTimes[:0]
-	p.expiredKeys = nil
+	p.expiredKeys, p.deletions = nil, p.deletions[:0]
 	clear(p.replies)
 	p.replies = p.replies[:0]
 	p.hasCursor = m.cursor != nil
@@ -316,6 +317,17 @@ func (p *Pending) LeaseCounts() lease.Counts { return p.leases.Counts() }
 
 // ExpiredKeys returns examples of the keys that the batch has deleted because their leases expired.
 func (p *Pending) ExpiredKeys() [][]byte { return p.expiredKeys }
+
+// Deletion is a client's command that has deleted keys.
+type Deletion struct {
+	mvcc.Deleted
+	Revision ident.Revision
+	Wall     int64 // as in RevisionTime
+	Revoked  bool  // it has revoked their lease
+}
+
+// Deletions returns those of the batch, in order. The next Begin reuses the slice.
+func (p *Pending) Deletions() []Deletion { return p.deletions }
 
 // Changes returns the events of the batch in revision order, each exactly once (machine.M4).
 func (p *Pending) Changes() mvcc.Changes { return p.writer.Changes() }

@@ -65,6 +65,7 @@ type Writer struct {
 	eventBytes    int
 	firstEvent    int // index of the current command's first event
 	firstUnlisted ident.Revision
+	deleted       Deleted // by the current command
 
 	arena arena
 	// replaced is the size of the rows that the batch has replaced or deleted.
@@ -184,7 +185,7 @@ func (s *Store) Publish(w *Writer) {
 func (w *Writer) BeginCommand() {
 	invariant.Check(!w.open, "a command begins inside another")
 	w.open, w.changed, w.sub, w.firstEvent = true, false, 0, len(w.events)
-	w.puts = nil
+	w.puts, w.deleted = nil, Deleted{}
 	w.responseBytes, w.earlierResponseBytes = 0, w.earlierResponseBytes+w.responseBytes
 }
 
@@ -320,6 +321,7 @@ func (w *Writer) delete(prev Row) {
 	var tombstone [tombstoneLen]byte
 	binary.BigEndian.PutUint32(tombstone[:], w.sub)
 	w.batch.Set(w.key, tombstone[:])
+	w.deleted.add(key)
 	w.counts.LiveKeys--
 	w.counts.LiveBytes -= prev.size()
 	w.replaced += prev.size()

@@ -13,7 +13,8 @@ import { shown } from './text.js'
  */
 export async function readEvents(request) {
   const story = api.session.root ? await api.call('browse/events', request) : {}
-  const events = (story.events ?? []).map((/** @type {Event} */ e) => ({ ...e, time: Number(e.time) }))
+  const events = (story.events ?? []).filter((/** @type {{merged?: boolean}} */ e) => !e.merged)
+    .map((/** @type {Event} */ e) => ({ ...e, time: Number(e.time) }))
   return { events, gaps: story.gaps ?? [], more: Boolean(story.more) }
 }
 

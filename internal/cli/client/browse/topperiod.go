@@ -30,6 +30,8 @@ type periodReport struct {
 	Clients []clientLoad   `json:"clients"`
 	Slowest []slowCall     `json:"slowest,omitempty"`
 	Gaps    []string       `json:"gaps,omitempty"`
+
+	asked string // the period of the request
 }
 
 type memberPeriod struct {
@@ -91,6 +93,7 @@ func topOfPeriod(cmd *cobra.Command, f *connect.Program, since, until string, r 
 			return err
 		}
 		report := periodReportOf(load)
+		report.asked = cmdline.DescribePeriod(r.Since, r.Until)
 		return p.Print(output.Reply{Data: report, Simple: report.print})
 	})
 }
@@ -138,7 +141,7 @@ func (r *periodReport) print(p *output.Printer) {
 		p.Line("%s", gap)
 	}
 	if r.Until.IsZero() {
-		p.Line("No load is recorded in this period.")
+		p.Line("No load is recorded in this period: %s.", r.asked)
 		return
 	}
 	p.Line("From %s to %s (%v):", timetext.Format(r.Since), timetext.Format(r.Until),

@@ -2,6 +2,7 @@ package activity
 
 import (
 	"fmt"
+	"math"
 	"testing"
 	"time"
 
@@ -13,56 +14,28 @@ func point(key string) command.Interval {
 	return command.Interval{Shape: command.Point, Start: []byte(key)}
 }
 
-// Few reads are all kept. Of many, a sample is kept whose weights add up to about their number, and the
-// memory stays bounded.
+// Few reads are all kept. Many keep their total and about their shares, and the memory stays bounded.
 func TestReads(t *testing.T) {
-	if testing.Short() {
-		t.Skip("a long test")
-	}
 	virtualtime.Test(t, func(t *testing.T) {
 		var r Reads
-		began := time.Now()
-		second := func(reads int) {
-			for i := range reads {
-				r.Observe(point(fmt.Sprint(i % 10)))
+		for _, perSecond := range []int{5, 200} {
+			began := time.Now()
+			for range 300 {
+				for i := range perSecond {
+					r.Add(point(fmt.Sprint(i%5)), 1)
+				}
+				time.Sleep(time.Second)
 			}
-			time.Sleep(time.Second) // of the bubble
-			r.Tick()
-		}
-		for range 10 {
-			second(5)
-		}
-		if reads, from := r.Since(began); len(reads) != 50 || from != began {
-			t.Errorf("%d of 50 reads, from %v", len(reads), from.Sub(began))
-		}
-		for range 60 {
-			second(20_000)
-		}
-		middle := time.Now()
-		for range 60 {
-			second(20_000)
-		}
-		reads, _ := r.Since(middle)
-		all := int64(0)
-		for _, read := range reads {
-			all += read.Weight
-		}
-		if all < 900_000 || all > 1_500_000 || len(reads) > 60*maxSamplesPerSecond*2 {
-			t.Errorf("%d reads stand for %d, want about 1200000", len(reads), all)
-		}
-		for range 600 {
-			second(20_000)
-		}
-		if n := len(r.mu.ring); n != maxSamples {
-			t.Errorf("%d reads are kept, want %d", n, maxSamples)
-		}
-		for range 30 {
-			second(1)
-		}
-		quiet := time.Now()
-		second(5)
-		if reads, _ := r.Since(quiet); len(reads) != 5 {
-			t.Errorf("%d of 5 reads are kept after a busy time", len(reads))
+			reads, ofKey := r.Since(began), 0.0
+			for _, read := range reads {
+				if string(read.Interval.Start) == "0" {
+					ofKey += read.Weight
+				}
+			}
+			want := float64(perSecond * 60)
+			if len(reads) > maxReads || math.Abs(ofKey-want) > want/4 || perSecond == 5 && len(reads) != 1500 {
+				t.Errorf("%d reads stand for %v of a key, want %v", len(reads), ofKey, want)
+			}
 		}
 	})
 }
@@ -81,19 +54,19 @@ func TestSlow(t *testing.T) {
 	if s.Qualifies(50*time.Millisecond) || !s.Qualifies(90*time.Millisecond) {
 		t.Error("the floor is not that of the slowest calls")
 	}
-	for range 60 {
-		s.Tick()
+	if call, _ := s.EndPeriod(); call.Took != 99*time.Millisecond {
+		t.Errorf("the slowest call of the period is %v", call)
 	}
 	note(85)
 	calls := s.Calls()
 	if len(calls) != slowCalls || calls[0].Took != 99*time.Millisecond || calls[15].Took != 85*time.Millisecond {
 		t.Errorf("%d calls: %v", len(calls), calls)
 	}
-	for range 60 * (slowMinutes - 1) {
-		s.Tick()
+	for range slowPeriods - 1 {
+		s.EndPeriod()
 	}
 	if calls := s.Calls(); len(calls) != 1 {
-		t.Errorf("%d calls after %d minutes, want 1", len(calls), slowMinutes)
+		t.Errorf("%d calls after %d periods, want 1", len(calls), slowPeriods)
 	}
 }
 
@@ -120,15 +93,4 @@ func TestQuantile(t *testing.T) {
 			t.Fatalf("%v is in the step up to %v", took, upperBound(step))
 		}
 	}
-}
-
-func BenchmarkReads(b *testing.B) {
-	var r Reads
-	key := point("/registry/pods/default/one")
-	r.mask.Store(1<<12 - 1)
-	b.RunParallel(func(pb *testing.PB) {
-		for pb.Next() {
-			r.Observe(key)
-		}
-	})
 }

@@ -6,6 +6,6 @@
 //	L1  Counting costs a call some nanoseconds. What takes longer is done for few calls a second.
 //	L2  The memory is bounded: about 1 MB, and 5 MB at most, where keys are long.
 //
-// Use: call Reads.Observe, Slow.Observe and Durations.Observe for each call. One goroutine calls Tick once a
-// second.
+// Use: call Slow.Observe and Durations.Observe for each call, Reads.Add for each sampled read, and Slow.EndPeriod at
+// the end of each period of the record.
 package activity

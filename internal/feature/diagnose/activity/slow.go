@@ -8,14 +8,13 @@ import (
 	"time"
 )
 
-// Slow keeps the slowest calls of each of the last minutes.
+// Slow keeps the slowest calls of each of the record's last periods.
 type Slow struct {
-	// floor is how long a call must take to be among the slowest of the current minute.
+	// floor is how long a call must take to be among the slowest of the current period.
 	floor atomic.Int64
 	mu    struct {
 		sync.Mutex
-		minutes [slowMinutes][]Call // the current one first; each with its slowest call first
-		seconds int                 // since the current one began
+		periods [slowPeriods][]Call // the current one first; each with its slowest call first
 	}
 }
 
@@ -30,8 +29,8 @@ type Call struct {
 }
 
 const (
-	slowMinutes = 5
-	slowCalls   = 20 // that are kept of a minute
+	slowPeriods = 30 // five minutes
+	slowCalls   = 20 // that are kept of a period
 )
 
 // Qualifies reports whether a call that took this long should be passed to Observe.
@@ -41,7 +40,7 @@ func (s *Slow) Qualifies(took time.Duration) bool { return int64(took) > s.floor
 func (s *Slow) Observe(c Call) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	now := &s.mu.minutes[0]
+	now := &s.mu.periods[0]
 	*now = slowestCalls(append(*now, c))
 	if len(*now) == slowCalls {
 		s.floor.Store(int64((*now)[slowCalls-1].Took))
@@ -53,22 +52,23 @@ func slowestCalls(calls []Call) []Call {
 	return calls[:min(len(calls), slowCalls)]
 }
 
-// Tick drops the oldest minute when a new one begins. Call it once a second.
-func (s *Slow) Tick() {
+// EndPeriod drops the oldest period, and returns the slowest call of the one that ends.
+func (s *Slow) EndPeriod() (slowest Call, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.mu.seconds++; s.mu.seconds < 60 {
-		return
-	}
-	s.mu.seconds = 0
-	copy(s.mu.minutes[1:], s.mu.minutes[:])
-	s.mu.minutes[0] = nil
+	ended := s.mu.periods[0]
+	copy(s.mu.periods[1:], s.mu.periods[:])
+	s.mu.periods[0] = nil
 	s.floor.Store(0)
+	if len(ended) == 0 {
+		return Call{}, false
+	}
+	return ended[0], true
 }
 
 // Calls returns the slowest calls of the last minutes, the slowest first.
 func (s *Slow) Calls() []Call {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return slowestCalls(slices.Concat(s.mu.minutes[:]...))
+	return slowestCalls(slices.Concat(s.mu.periods[:]...))
 }

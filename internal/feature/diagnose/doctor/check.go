@@ -34,9 +34,7 @@ func checkAll(f *facts) *findingList {
 	f.checkBackups(r)
 	f.checkPeerLists(r, members)
 	for _, m := range members {
-		f.checkMember(r, m)
-		f.checkMetrics(r, m)
-		f.checkOwnCertificates(r, m)
+		f.checkOwnState(r, m)
 	}
 	f.checkContent(r)
 	r.sorted()

@@ -12,12 +12,14 @@ type Incident struct {
 	Time int64  `json:"time"`
 	Kind string `json:"kind"`
 	Text string `json:"text"`
+
+	Merged bool `json:"-"` // another incident tells it too
 }
 
 // incidents returns the recent incidents, the oldest first.
 func (f *facts) incidents() (list []Incident) {
 	for _, e := range f.overview.GetIncidents().GetEvents() {
-		list = append(list, Incident{e.Time / 1000, e.Kind, shell.Text(e.Text)})
+		list = append(list, Incident{e.Time / 1000, e.Kind, shell.Text(e.Text), e.Merged})
 	}
 	return list
 }

@@ -3,7 +3,6 @@ package record
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
@@ -15,42 +14,33 @@ import (
 // detector reports the periods that stand out, so that the events say where to look. It has two rules: burst for
 // amounts in a period, and rise for levels. No decision of the member depends on it.
 type detector struct {
-	deleted, expired, refused, calls, bytes, latency burst
+	expired, refused, load, latency burst
 
-	failed map[string]*burst // by reason
+	deleted deletionBurst
+	failed  map[Failure]*burst
+	slowest string // describes the peak of the current burst of latency
 
 	watches, live rise
 	writers       []*row // that have added bytes since live's mark
 }
 
-// The least amounts in a period that make a burst, and the least rises.
+var (
+	deletionRule = burstRule{least: 500, by: []measure{byDeleted}, addsUp: true}
+	expiryRule   = burstRule{least: 100, by: []measure{byCalls}, addsUp: true}
+	refusalRule  = burstRule{least: 10, by: []measure{byRefused}, addsUp: true}
+	failureRule  = burstRule{least: 20, by: []measure{byErrors}, addsUp: true}
+	loadRule     = burstRule{least: 10_000, by: []measure{byCalls, byBytes}} // calls, or units of bytesPerCall
+	latencyRule  = burstRule{least: 0.5}                                     // seconds
+)
+
+// bytesPerCall are as much load as a call.
+const bytesPerCall = 2000
+
+// The least rises.
 const (
-	minDeleted     = 500
-	minExpired     = 100
-	minRefused     = 10
-	minFailed      = 20
-	minCalls       = 10_000
-	minBytes       = 20e6
-	minLatency     = 0.5 // seconds
 	minWatchesRise = 1000
 	minLiveRise    = 4e6
 )
-
-// burst finds amounts that are four times the average of the last minutes.
-type burst struct {
-	average float64
-	periods int
-	active  bool // the last amount was one
-}
-
-// begins takes the amount of a period, and reports whether a burst begins with it.
-func (b *burst) begins(amount, least float64) bool {
-	wasActive := b.active
-	b.active = amount >= least && amount > 4*b.average
-	b.periods = min(b.periods+1, 30)
-	b.average += (amount - b.average) / float64(b.periods)
-	return b.active && !wasActive
-}
 
 // rise finds levels that are half as high again as the mark: the lowest level since the last such rise.
 type rise struct {
@@ -69,7 +59,8 @@ func (r *rise) observe(level, least int64) (from rise, risen bool) {
 }
 
 // inspect reports what stands out in a period of a member.
-func (d *detector) inspect(member string, p *holdfastpb.Period, failed failures, sink event.Sink) {
+func (d *detector) inspect(to *Record, p *holdfastpb.Period, failed failures, deleted deletions) {
+	member, sink := to.name, event.Sink(to.Report)
 	var clients, expiries []*row
 	for _, r := range p.Clients {
 		if r.Method == leaseExpiry {
@@ -78,38 +69,29 @@ func (d *detector) inspect(member string, p *holdfastpb.Period, failed failures,
 			clients = append(clients, r)
 		}
 	}
-	seconds := max(p.Seconds, 1)
-
-	// Each period of these two bursts is reported, so that the numbers add up to what was lost.
-	deleted, expired := float64(byDeleted.total(clients)), float64(byCalls.total(expiries))
-	if d.deleted.begins(deleted, minDeleted); d.deleted.active {
-		sink.Report(event.Deletions, "%.0f keys were deleted through %s within %.0f s%s",
-			deleted, member, seconds, blame(clients, byDeleted))
+	if e := d.deleted.inspect(member, p, deleted, clients); e != nil {
+		to.update(e)
 	}
-	if d.expired.begins(expired, minExpired); d.expired.active {
+	if r := d.expired.observe(expiryRule, p, float64(byCalls.total(expiries)), expiries); r != nil {
 		keys := ""
-		if most := heaviest(expiries, byCalls); len(most.Key) > 0 {
+		if most := heaviest(r.rows, byCalls); len(most.Key) > 0 {
 			keys = ", with keys such as " + DescribeKeys(most)
 		}
-		sink.Report(event.Expiries, "%.0f leases expired within %.0f s%s", expired, seconds, keys)
+		to.update(r.episode(event.Expiries, member, "%.0f leases expired within %s%s", r.total, r.length(), keys))
 	}
-
-	if refused := float64(byRefused.total(clients)); d.refused.begins(refused, minRefused) {
-		sink.Report(event.Refused, "%s refused %.0f calls within %.0f s at a limit of space, memory or size%s",
-			member, refused, seconds, blame(clients, byRefused))
+	if r := d.refused.observe(refusalRule, p, float64(byRefused.total(clients)), clients); r != nil {
+		to.update(r.episode(event.Refused, member,
+			"%s refused %.0f calls within %s at a limit of space, memory or size%s",
+			member, r.total, r.length(), blame(r.rows, byRefused)))
 	}
-	d.inspectFailures(member, seconds, failed, sink)
-	calls, bytes := float64(byCalls.total(clients)), float64(byBytes.total(clients))
-	manyCalls, manyBytes := d.calls.begins(calls, minCalls), d.bytes.begins(bytes, minBytes)
-	if by := byCalls; manyCalls || manyBytes {
-		if manyBytes {
-			by = byBytes
+	d.inspectFailures(to, p, failed)
+	d.inspectLoad(to, p, clients)
+	latency := max(p.Point.ReadP99, p.Point.WriteP99, p.Point.SyncP99, p.Point.PeerP99)
+	if r := d.latency.observe(latencyRule, p, latency, nil); r != nil {
+		if latency == r.peak {
+			d.slowest = describeLatency(p.Point, clients, to.disturbed(p))
 		}
-		sink.Report(event.Load, "the load on %s rose to %s and %s within %.0f s%s",
-			member, shell.Count(int64(calls+0.5), "call"), shell.Size(int64(bytes)), seconds, blame(clients, by))
-	}
-	if at := p.Point; d.latency.begins(max(at.ReadP99, at.WriteP99, at.SyncP99, at.PeerP99), minLatency) {
-		sink.Report(event.Slow, "%s was slow: %s", member, describeLatency(at, clients))
+		to.update(r.episode(event.Slow, member, "%s was slow within %s: %s", member, r.length(), d.slowest))
 	}
 	if from, risen := d.watches.observe(p.Point.Watchers, minWatchesRise); risen {
 		sink.Report(event.Watches, "the watches on %s grew from %d to %d within %v%s",
@@ -118,24 +100,18 @@ func (d *detector) inspect(member string, p *holdfastpb.Period, failed failures,
 	d.inspectGrowth(member, p, clients, sink)
 }
 
-// inspectFailures reports bursts of failed calls. Each reason has its own average, so that a client that fails all day
-// neither hides another error nor gets the blame for it.
-func (d *detector) inspectFailures(member string, seconds float64, failed failures, sink event.Sink) {
-	if d.failed == nil {
-		d.failed = map[string]*burst{}
+// inspectLoad reports a burst of calls or of traffic.
+func (d *detector) inspectLoad(to *Record, p *holdfastpb.Period, clients []*row) {
+	r := d.load.observe(loadRule, p, float64(max(byCalls.total(clients), byBytes.total(clients)/bytesPerCall)), clients)
+	if r == nil {
+		return
 	}
-	for reason := range failed {
-		if d.failed[reason] == nil {
-			d.failed[reason] = &burst{periods: d.calls.periods} // the earlier periods had none
-		}
+	calls, bytes, by := byCalls.total(r.rows), byBytes.total(r.rows), byCalls
+	if bytes/bytesPerCall > calls {
+		by = byBytes
 	}
-	for _, reason := range slices.Sorted(maps.Keys(d.failed)) {
-		calls := failed[reason]
-		if count := float64(byErrors.total(calls)); d.failed[reason].begins(count, minFailed) {
-			sink.Report(event.Errors, "%.0f calls failed on %s within %.0f s%s; the error was %q",
-				count, member, seconds, blame(calls, byErrors), reason)
-		}
-	}
+	to.update(r.episode(event.Load, to.name, "the load on %s rose to %s and %s within %s%s",
+		to.name, shell.Count(int64(calls+0.5), "call"), shell.Size(int64(bytes)), r.length(), blame(r.rows, by)))
 }
 
 // inspectGrowth reports a rise of the live data. All members see it, but each knows only its own clients. So only
@@ -160,8 +136,8 @@ func (d *detector) inspectGrowth(member string, p *holdfastpb.Period, clients []
 	}
 }
 
-// describeLatency says what was slow. If the disk or the network was, the clients that waited are not to blame.
-func describeLatency(p *holdfastpb.Point, clients []*row) string {
+// describeLatency says what was slow. The clients that waited for the disk, the network or a leader are not to blame.
+func describeLatency(p *holdfastpb.Point, clients []*row, disturbed bool) string {
 	calls := max(p.ReadP99, p.WriteP99)
 	switch {
 	case p.SyncP99 >= max(calls/2, p.PeerP99):
@@ -174,7 +150,10 @@ func describeLatency(p *holdfastpb.Point, clients []*row) string {
 		kind = "writes"
 	}
 	text := fmt.Sprintf("%s took %.1f s (p99)", kind, calls)
-	if most := heaviest(clients, bySeconds); most != nil {
+	if disturbed {
+		return text + ", during an election or a fault of a member or a link"
+	}
+	if most := heaviest(clients, bySeconds); most != nil && most.Errors < most.Calls/2 {
 		text += "; most time went to " + describeClient(most)
 	}
 	return text

@@ -16,6 +16,7 @@
 //	R5  Merging and folding keep the totals of all measures.
 //
 // Use: New, then Start when the data directory is open. Pass events to Report, calls to Calls, and every Interval a
-// period to AddPeriod. Close records the stop. Events and Load read one member's record; Story and MergeLoad combine
+// period to AddPeriod and the doctor's findings to SetFindings.
+// Close records the stop. Events and Load read one member's record; Story and MergeLoad combine
 // the results of several.
 package record

@@ -34,12 +34,14 @@ func cleanText(text string, limit int) string {
 // Report records an event. It is an event.Sink.
 func (r *Record) Report(e event.Event) {
 	stored := &holdfastpb.RecordedEvent{Time: time.Now().UnixMilli(), Kind: string(e.Kind), Member: r.name,
-		Text: r.format(e.What), Cause: r.format(e.Cause), Subject: e.Subject}
+		Text: r.format(e.What), Cause: r.format(e.Cause), Subject: e.Subject,
+		Topic: cleanText(e.Topic, maxTextBytes), Amount: e.Amount}
 	if e.Peer != 0 {
 		stored.Peer = r.nameOf(e.Peer)
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	r.noteDisturbance(e.Kind)
 	switch {
 	case r.mu.closed:
 	case e.Kind == event.Backup:
@@ -52,6 +54,25 @@ func (r *Record) Report(e event.Event) {
 	case r.allow(e.Kind):
 		r.add(r.events, stored.Time, stored)
 	}
+}
+
+// noteDisturbance remembers the events during which any call may be slow. The caller holds r.mu.
+func (r *Record) noteDisturbance(kind event.Kind) {
+	switch kind {
+	case event.Unhealthy, event.Healthy:
+		r.mu.unhealthy, r.mu.disturbed = kind == event.Unhealthy, time.Now()
+	case event.Elected, event.LeaderSeen, event.LinkLost, event.Paused:
+		r.mu.disturbed = time.Now()
+	default:
+	}
+}
+
+// disturbed reports whether the calls that have ended in a period may have waited for such an event.
+func (r *Record) disturbed(p *holdfastpb.Period) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	waited := time.Duration(max(p.Point.ReadP99, p.Point.WriteP99) * float64(time.Second))
+	return r.mu.unhealthy || r.mu.disturbed.Add(waited).UnixMilli() >= p.Start
 }
 
 func (r *Record) report(kind event.Kind, format string, args ...any) {
@@ -92,7 +113,7 @@ func (r *Record) allow(kind event.Kind) bool {
 		a = &allowance{began: time.Now()}
 		r.mu.allowances[kind] = a
 	}
-	if a.count++; a.count == eventsPerHour+1 {
+	if a.count++; a.count == eventsPerHour+1 && kind != event.Compaction { // so many are routine, and no loss
 		text := fmt.Sprintf("%s had %d events of the kind %s, and omits further ones for %v", r.name,
 			eventsPerHour, kind,
 			(time.Hour - time.Since(a.began)).Round(time.Second))
@@ -126,12 +147,17 @@ func (r *Record) Events(ctx context.Context, q *holdfastpb.EventsRequest) *holdf
 	}
 	var frames []frame
 	collect := func(f frame) { frames = append(frames, f) }
-	err := r.events.scan(ctx, r.folder(), since, until, collect)
+	open := r.openEpisodes() // first, so that one which ends meanwhile is not missed
+	// The end of an episode or an outage may lie any time after the period.
+	err := r.events.scan(ctx, r.folder(), since-outageLookBack, math.MaxInt64, collect)
 	if !q.Incidents {
 		err = cmp.Or(err, r.backups.scan(ctx, r.folder(), since, until, collect))
 	}
-	return &holdfastpb.EventsResponse{Events: decodeEvents(frames), Gaps: r.gaps(err)}
+	return &holdfastpb.EventsResponse{Events: lastVersions(append(decodeEvents(frames), open...)), Gaps: r.gaps(err)}
 }
+
+// outageLookBack is how long before a period an outage may have begun that is still found.
+const outageLookBack = 24 * 60 * minuteMillis
 
 // gaps returns the gap that an error of a scan stands for, if any.
 func (r *Record) gaps(err error) []*holdfastpb.RecordGap {

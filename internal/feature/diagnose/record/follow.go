@@ -60,7 +60,11 @@ func (source Source) Follow(ctx context.Context, q *holdfastpb.EventsRequest,
 			return err
 		}
 		gaps, q.Limit = story.Gaps, MaxEvents
-		maps.DeleteFunc(shown, func(_ string, times []int64) bool { return slices.Max(times) < q.Since })
+		oldest := q.Since
+		if len(story.Events) > 0 {
+			oldest = min(oldest, story.Events[0].Time) // an episode may have begun earlier
+		}
+		maps.DeleteFunc(shown, func(_ string, times []int64) bool { return slices.Max(times) < oldest })
 	}
 	return ctx.Err()
 }
@@ -77,11 +81,12 @@ func (s shownEvents) add(events []*holdfastpb.RecordedEvent) (news []*holdfastpb
 	}
 	for _, e := range events {
 		key := identity(e)
-		near := func(at int64) bool { return max(at-e.Time, e.Time-at) <= noticeMillis }
+		near := func(at int64) bool { return distance(at, e.Time) <= noticeMillis }
 		if i := slices.IndexFunc(unmatched[key], near); i >= 0 {
 			unmatched[key] = slices.Delete(unmatched[key], i, i+1)
 			continue
 		}
+		e.Merged = false // the event that tells it too may have been shown before
 		s[key], news = append(s[key], e.Time), append(news, e)
 	}
 	return news
@@ -96,6 +101,11 @@ func identity(e *holdfastpb.RecordedEvent) string {
 		return e.Kind + " " + min(e.Member, e.Peer) + " " + max(e.Member, e.Peer)
 	case event.Crashed:
 		return e.Text // its time depends on who else answers
+	case event.Unhealthy, event.Compaction:
+		return fmt.Sprint(e.Kind, e.Time, e.Member) // later events add to its text
+	}
+	if e.Until != 0 { // an episode is shown at its start and at its end
+		return fmt.Sprint(e.Kind, e.Subject, e.Lasts)
 	}
 	return e.Kind + " " + cmp.Or(e.Subject, fmt.Sprint(e.Time, e.Text))
 }

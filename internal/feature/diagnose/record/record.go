@@ -41,6 +41,9 @@ type Record struct {
 		closed      bool
 		allowances  map[event.Kind]*allowance
 		lastBackups []*holdfastpb.RecordedEvent // the oldest first
+		episodes    map[episodeKey]*openEpisode
+		unhealthy   bool // see noteDisturbance
+		disturbed   time.Time
 	}
 
 	// periods has its own lock, so that Report never waits for the work on a period.
@@ -48,6 +51,7 @@ type Record struct {
 		sync.Mutex
 		minute   *holdfastpb.Period // the periods of the current minute so far; may be nil
 		detector detector
+		findings map[string]beganFinding // by id
 	}
 }
 
@@ -74,6 +78,9 @@ func New(name string) *Record {
 		done:    make(chan struct{}),
 	}
 	r.mu.allowances = map[event.Kind]*allowance{}
+	r.mu.episodes = map[episodeKey]*openEpisode{}
+	r.periods.findings = map[string]beganFinding{}
+	r.periods.detector.failed = map[Failure]*burst{}
 	return r
 }
 
@@ -110,6 +117,9 @@ func (r *Record) Close(failure error) {
 	r.periods.Lock()
 	r.endMinute()
 	r.periods.Unlock()
+	for _, e := range r.openEpisodes() {
+		r.add(r.events, time.Now().UnixMilli(), e)
+	}
 	if failure == nil || errors.Is(failure, context.Canceled) { // a signal cancels a start
 		r.report(event.Stopped, "%s was stopped", r.name)
 	} else {

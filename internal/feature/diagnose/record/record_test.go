@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
-	"os"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -83,7 +82,10 @@ func TestAgainstLedger(t *testing.T) {
 		seed := rand.Uint64()
 		random, fs := rand.New(rand.NewPCG(seed, 0)), disk(t)
 		puts, crashes := int64(0), 0
-		for range 50 {
+		for run := range 50 {
+			if run%keptRuns == 0 {
+				time.Sleep(loopPause) // TestRestartLoop has the runs that are only counted
+			}
 			r := startAt(fs, "data/record", 2<<20) // has room for the short periods of 32 runs
 			if got := strings.Count(told(t, r), "crashed"); got != crashes {
 				t.Fatalf("seed %d: %d crashes are named, want %d", seed, got, crashes)
@@ -217,19 +219,9 @@ func TestDamage(t *testing.T) {
 	}
 }
 
-// The files of version 1 stay readable.
+// The files of release 0.5.0 stay readable.
 func TestGolden(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		if *rewrite {
-			_ = os.RemoveAll("testdata/v1")
-			r := startAt(vfs.Default, "testdata/v1", MaxBytes)
-			pass(r, Interval, 7, &row{Method: "Txn", User: "u", Address: "::1", Key: []byte("/a/"),
-				Below: true, Deleted: 900})
-			time.Sleep(time.Second)
-			r.report(event.Backup, "a backup")
-			time.Sleep(time.Second)
-			r.Close(nil)
-		}
 		r := Open("m1", vfs.Default, "testdata/v1")
 		mustTell(t, r, "m1 started with release 1.0\n"+
 			"900 keys were deleted through m1 within 10 s, mostly Txn of /a/* by user u at ::1\n"+
@@ -289,7 +281,8 @@ func TestBurstsAreRelative(t *testing.T) {
 	var b burst
 	var began []int
 	for i, amount := range append(slices.Repeat([]float64{1000, 2000}, 50), 20_000, 20_000, 1000) {
-		if b.begins(amount, 500) {
+		p := &holdfastpb.Period{Start: int64(i), Point: &holdfastpb.Point{Time: int64(i + 1)}}
+		if r := b.observe(deletionRule, p, amount, nil); r != nil && r.start == p.Start {
 			began = append(began, i)
 		}
 	}

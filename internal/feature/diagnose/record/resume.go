@@ -16,13 +16,21 @@ func (r *Record) resume(in folder) {
 	r.mu.Unlock()
 
 	lastPeriod := r.completeLastMinute(in)
+	if loop, path := r.foldLastRun(in); loop != nil {
+		// The old file goes only after the count is in the new one. A reader that sees both takes the later count.
+		limit := r.events.limit(r.config.Load().MaxBytes)
+		if !r.abandoned.Load() && r.events.write(in, limit, encode(loop.Until, loop)) == nil {
+			_ = in.fs.Remove(path) // otherwise that run is told twice
+			return
+		}
+	}
 	frames, intact := r.events.newest(in, 1)
 	for _, last := range decodeEvents(frames) {
 		if endsRun(event.Kind(last.Kind)) {
 			return
 		}
 		// The time is the last one at which the member is known to have run. Story corrects it.
-		crash := &holdfastpb.RecordedEvent{Time: max(last.Time, lastPeriod), Kind: string(event.Crashed),
+		crash := &holdfastpb.RecordedEvent{Time: max(frames[0].time(), lastPeriod), Kind: string(event.Crashed),
 			Member: r.name,
 			Text:   r.name + " crashed, was killed or lost power"}
 		if !intact {

@@ -7,8 +7,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/state/machine"
 )
@@ -17,14 +15,13 @@ import (
 // one is kept with the probability cost/threshold, and then counts for the others too. So one huge call is never missed
 // among a million small ones, and the totals are unbiased. The threshold follows the load.
 type Sampler struct {
-	shift   atomic.Int64 // the threshold is 1<<shift
-	slowest atomic.Int64 // the duration of mu.slowest
-	mu      struct {
+	shift atomic.Int64 // the threshold is 1<<shift
+	mu    struct {
 		sync.Mutex
-		rows     []*holdfastpb.ClientLoad
-		kept     int // since the last Tick or the last raise of the threshold
-		slowest  *holdfastpb.SlowCall
-		failures failures
+		rows      []*holdfastpb.ClientLoad
+		kept      int // since the last Tick or the last raise of the threshold
+		deletions deletions
+		failures  failures
 	}
 }
 
@@ -67,25 +64,6 @@ func (s *Sampler) Add(row *holdfastpb.ClientLoad, weight float32) {
 	}
 }
 
-// failures has the sampled calls of a period that may show a fault, by the reason for which they have failed.
-type failures map[string][]*holdfastpb.ClientLoad
-
-// AddFailure is Add for a call whose error may show a fault. The reason must be one of a fixed set of texts, so that it
-// quotes no request (R4) and the reasons stay few.
-func (s *Sampler) AddFailure(row *holdfastpb.ClientLoad, weight float32, reason string) {
-	failed := proto.CloneOf(row) // Add takes ownership of row
-	Prepare(failed, weight)
-	s.Add(row, weight)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.mu.failures == nil {
-		s.mu.failures = failures{}
-	}
-	if len(s.mu.rows) < maxSamples {
-		s.mu.failures[reason] = append(s.mu.failures[reason], failed)
-	}
-}
-
 // Prepare multiplies the measures of a row by weight, and replaces its texts and key by copies of a limited size.
 func Prepare(row *holdfastpb.ClientLoad, weight float32) {
 	for _, m := range measures {
@@ -102,21 +80,6 @@ func (s *Sampler) Tick() {
 	defer s.mu.Unlock()
 	s.mu.kept = 0
 	s.shift.Store(max(s.shift.Load()-2, 0))
-}
-
-// IsSlowest reports whether a call that took this long should be passed to SetSlowest.
-func (s *Sampler) IsSlowest(took time.Duration) bool { return int64(took) > s.slowest.Load() }
-
-// SetSlowest keeps the slowest call of the period.
-func (s *Sampler) SetSlowest(call *holdfastpb.SlowCall) {
-	call.User, call.Client = cleanText(call.User, maxNameBytes), cleanText(call.Client, maxNameBytes)
-	call.Request = cleanText(call.Request, maxRequestBytes)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if call.Seconds > s.mu.slowest.GetSeconds() {
-		s.mu.slowest = call
-		s.slowest.Store(int64(call.Seconds * float64(time.Second)))
-	}
 }
 
 // leaseExpiry is the method of the rows that count expired leases.
@@ -142,16 +105,12 @@ func (s *Sampler) AddExpiries(p *machine.Pending) {
 	}
 }
 
-// moveTo ends the period, adds its calls to p, and returns why calls have failed.
-func (s *Sampler) moveTo(p *holdfastpb.Period) failures {
+// moveTo ends the period, adds its calls to p, and returns its exact counts.
+func (s *Sampler) moveTo(p *holdfastpb.Period) (failures, deletions) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	p.Clients = append(p.Clients, s.mu.rows...)
-	if s.mu.slowest != nil {
-		p.Slowest = append(p.Slowest, s.mu.slowest)
-	}
-	failed := s.mu.failures
-	s.mu.rows, s.mu.slowest, s.mu.failures = nil, nil, nil
-	s.slowest.Store(0)
-	return failed
+	failed, deleted := s.mu.failures, s.mu.deletions
+	s.mu.rows, s.mu.failures, s.mu.deletions = nil, nil, nil
+	return failed, deleted
 }

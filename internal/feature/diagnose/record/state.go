@@ -7,6 +7,7 @@ import (
 
 	"holdfast/internal/lib/event"
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/lib/tlsconf"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/machine"
 	"holdfast/internal/state/member"
@@ -18,9 +19,10 @@ type State struct {
 	Self       ident.MemberID
 	Members    []member.Member
 	Alarms     []machine.Alarm
-	Version    uint32 // of the machine
-	Quarantine string // its cause, if there is one
-	Divergence string // its proof, if there is one
+	Version    uint32              // of the machine
+	Quarantine string              // its cause, if there is one
+	Divergence string              // its proof, if there is one
+	Revoked    tlsconf.Revocations // of client certificates
 }
 
 // ReportChanges reports how s differs from an earlier state.
@@ -28,6 +30,9 @@ func (s State) ReportChanges(before State, sink event.Sink) {
 	s.reportMembers(before.Members, sink)
 	reportAlarms(s.Alarms, before.Alarms, event.AlarmRaised, "raised", sink)
 	reportAlarms(before.Alarms, s.Alarms, event.AlarmCleared, "cleared", sink)
+	for _, revoked := range s.Revoked.Since(before.Revoked) {
+		sink.Report(event.Access, "%v began to refuse %s as revoked", s.Self, revoked)
+	}
 	if s.Version > before.Version {
 		sink.Send(event.Event{Kind: event.Upgraded, Subject: fmt.Sprint("version ", s.Version),
 			What: event.Textf("the cluster format version rose from %d to %d", before.Version, s.Version)})

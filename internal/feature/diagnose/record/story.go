@@ -2,6 +2,7 @@ package record
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 
 	"holdfast/internal/holdfastpb"
@@ -22,10 +23,10 @@ const noticeMillis = 45_000
 // keys, or may do so in the text of an error.
 var incidents = map[event.Kind]bool{
 	event.Crashed: false, event.Unhealthy: false, event.LinkLost: false, event.AlarmRaised: false,
-	event.RecordsLost: false, event.Paused: false, event.Diverged: false,
+	event.RecordsLost: false, event.Paused: false, event.Diverged: false, event.Outage: false,
 
 	event.Failed: true, event.Quarantined: true, event.Throttled: true, event.Refused: true, event.Slow: true,
-	event.Deletions: true, event.Expiries: true, event.Errors: true,
+	event.Deletions: true, event.Expiries: true, event.Errors: true, event.Finding: true, event.Restarts: true,
 }
 
 // NamesClients reports whether an incident may name users, addresses or keys.
@@ -43,13 +44,22 @@ func Story(q *holdfastpb.EventsRequest, parts []*holdfastpb.EventsResponse) *hol
 	slices.SortStableFunc(events, byTime)
 	dateCrashes(events)
 	slices.SortStableFunc(events, byTime)
-	for _, e := range dropRepeats(mergeLinks(mergeElections(events))) {
-		_, e.Incident = incidents[event.Kind(e.Kind)]
-		if e.Cause != "" {
-			e.Text += ", because " + e.Cause
+	silent := 0
+	for _, gap := range story.Gaps {
+		if gap.Silent {
+			silent++
 		}
-		inPeriod := e.Time >= q.Since && (q.Until == 0 || e.Time <= q.Until)
-		if inPeriod && (e.Incident || !q.Incidents) {
+	}
+	events = append(events, findOutages(events, len(parts)-silent, silent)...)
+	slices.SortStableFunc(events, byTime)
+	events = mergeEpisodes(dropRepeats(mergeLinks(mergeElections(events))))
+	events = slices.DeleteFunc(events, func(e *recorded) bool {
+		_, e.Incident = incidents[event.Kind(e.Kind)]
+		return max(e.Time, e.Until) < q.Since || q.Until != 0 && e.Time > q.Until
+	})
+	mergeEnds(events)
+	for _, e := range foldCompactions(events) {
+		if completeText(e); e.Incident || !q.Incidents {
 			story.Events = append(story.Events, e)
 		}
 	}
@@ -59,13 +69,44 @@ func Story(q *holdfastpb.EventsRequest, parts []*holdfastpb.EventsResponse) *hol
 	return story
 }
 
-// NewestOfEachKind removes from the events of a story those that a later one of the same kind follows.
-func NewestOfEachKind(events []*holdfastpb.RecordedEvent) []*holdfastpb.RecordedEvent {
-	newest := map[string]*holdfastpb.RecordedEvent{}
-	for _, e := range events {
-		newest[e.Kind] = e
+// completeText adds the other parts of an event's sentence to its text.
+func completeText(e *recorded) {
+	e.Text += e.Culprit
+	if e.Cause != "" {
+		e.Text += ", because " + e.Cause
 	}
-	return slices.DeleteFunc(events, func(e *holdfastpb.RecordedEvent) bool { return e != newest[e.Kind] })
+	if e.Lasts {
+		e.Text += "; it was not over at " + formatMillis(e.Until)
+	}
+	if e.Advice != "" {
+		e.Text += "; " + e.Advice
+	}
+}
+
+// topicsOfKind is how many events of a kind Notable keeps.
+const topicsOfKind = 3
+
+// Notable returns what "status" tells of a story: the newest event of each kind and topic. Of many topics it keeps the
+// rarest and then the largest, so that a routine job does not displace an accident. Findings that last are left out,
+// because "status" has them anyway.
+func Notable(events []*recorded) []*recorded {
+	type topic struct{ kind, topic string }
+	newest, count := map[topic]*recorded{}, map[topic]int{}
+	for _, e := range events {
+		if t := (topic{e.Kind, e.Topic}); event.Kind(e.Kind) != event.Finding || !e.Lasts {
+			newest[t] = e
+			count[t]++
+		}
+	}
+	kept, ofKind := map[*recorded]bool{}, map[string]int{}
+	for _, t := range slices.SortedFunc(maps.Keys(newest), func(a, b topic) int {
+		x, y := newest[a], newest[b]
+		return cmp.Or(cmp.Compare(count[a], count[b]), cmp.Compare(y.Amount, x.Amount), cmp.Compare(y.Time, x.Time))
+	}) {
+		ofKind[t.kind]++
+		kept[newest[t]] = ofKind[t.kind] <= topicsOfKind
+	}
+	return slices.DeleteFunc(events, func(e *recorded) bool { return !kept[e] })
 }
 
 // dateCrashes moves each crash from the member's last item to the moment at which another member missed it.
@@ -75,6 +116,9 @@ func dateCrashes(events []*holdfastpb.RecordedEvent) {
 			continue
 		}
 		for _, e := range events[i+1:] {
+			if e.Until != 0 {
+				continue // an episode is dated back, so it does not show that the member ran
+			}
 			if e.Member == crash.Member || e.Time > crash.Time+noticeMillis {
 				break
 			}
@@ -120,7 +164,9 @@ func mergeLinks(events []*holdfastpb.RecordedEvent) []*holdfastpb.RecordedEvent 
 	told := map[link]event.Kind{} // what the story has said or implied last
 	return slices.DeleteFunc(events, func(e *holdfastpb.RecordedEvent) bool {
 		kind := event.Kind(e.Kind)
-		down[e.Member] = endsRun(kind)
+		if e.Until == 0 {
+			down[e.Member] = endsRun(kind)
+		}
 		if kind == event.Started {
 			for l := range told {
 				if slices.Contains(l[:], e.Member) {
@@ -142,7 +188,7 @@ func mergeLinks(events []*holdfastpb.RecordedEvent) []*holdfastpb.RecordedEvent 
 func dropRepeats(events []*holdfastpb.RecordedEvent) []*holdfastpb.RecordedEvent {
 	last := map[string]*holdfastpb.RecordedEvent{}
 	return slices.DeleteFunc(events, func(e *holdfastpb.RecordedEvent) bool {
-		if e.Subject == "" {
+		if e.Subject == "" || e.Until != 0 {
 			return false
 		}
 		if before := last[e.Subject]; before.GetKind() == e.Kind && before.GetMember() != e.Member {

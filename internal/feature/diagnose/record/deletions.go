@@ -1,0 +1,144 @@
+package record
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"holdfast/internal/holdfastpb"
+	"holdfast/internal/lib/codec"
+	"holdfast/internal/lib/event"
+	"holdfast/internal/lib/ident"
+	"holdfast/internal/lib/shell"
+	"holdfast/internal/state/machine"
+)
+
+// Each member counts all deletions as it applies them, so a burst is found and exact through whichever members it came.
+
+// deletions are sums of deleted keys, by the first segments of their prefix. So the routine deletions of other programs
+// do not blur the prefix and the revision of a burst.
+type deletions map[string]*deletionSum
+
+// maxDeletionSums limits them. Further prefixes share one sum.
+const maxDeletionSums = 64
+
+type deletionSum struct {
+	keys        int64
+	prefix      []byte
+	first, last ident.Revision
+	from, until int64 // milliseconds before the first revision and after the last, by the leader's clock
+	revoked     bool
+}
+
+func (s *deletionSum) add(other deletionSum) {
+	if s.keys == 0 {
+		*s = other
+		return
+	}
+	s.keys += other.keys
+	s.prefix = s.prefix[:codec.SharedPrefixLen(s.prefix, other.prefix)]
+	s.first, s.last = min(s.first, other.first), max(s.last, other.last)
+	s.from, s.until = min(s.from, other.from), max(s.until, other.until)
+	s.revoked = s.revoked || other.revoked
+}
+
+func (d deletions) add(group string, sum deletionSum) {
+	if d[group] == nil && len(d) >= maxDeletionSums {
+		group = ""
+	}
+	if d[group] == nil {
+		d[group] = new(deletionSum)
+	}
+	d[group].add(sum)
+}
+
+// sums returns the sum of all deletions, and that without the smallest groups, as far as those are a tenth together and
+// each is far below the largest. A group within the prefix of the others always counts.
+func (d deletions) sums() (all, main deletionSum) {
+	groups := slices.SortedFunc(maps.Values(d), func(a, b *deletionSum) int { return cmp.Compare(b.keys, a.keys) })
+	for _, g := range groups {
+		all.add(*g)
+	}
+	for _, g := range groups {
+		if main.keys < all.keys*9/10 || g.keys >= groups[0].keys/10 || bytes.HasPrefix(g.prefix, main.prefix) {
+			main.add(*g)
+		}
+	}
+	return all, main
+}
+
+// AddDeletion counts a command that the member has applied.
+func (s *Sampler) AddDeletion(d machine.Deletion) {
+	at := d.Wall / int64(time.Millisecond)
+	sum := deletionSum{d.Keys, d.Prefix, d.Revision, d.Revision, at - 1, at + 1, d.Revoked}
+	group := grouping{segments: 2}.keyOf(&row{Key: d.Prefix}).prefix
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.mu.deletions == nil {
+		s.mu.deletions = deletions{}
+	}
+	s.mu.deletions.add(group, sum)
+}
+
+// deletionBurst is a burst with what its run has deleted.
+type deletionBurst struct {
+	burst
+	sums  deletions
+	start int64 // of the episode; 0 before its first version
+}
+
+// inspect returns the current version of the episode, or nil.
+func (b *deletionBurst) inspect(member string, p *holdfastpb.Period, deleted deletions, clients []*row) *recorded {
+	now, _ := deleted.sums()
+	if b.periods == 0 && now.from > p.Start+2*time.Second.Milliseconds() {
+		b.periods++ // the member has seen a time without deletions
+	}
+	if b.run == nil {
+		b.sums, b.start = deletions{}, 0
+	}
+	r := b.observe(deletionRule, p, float64(now.keys), clients)
+	if open := cmp.Or(r, b.run); open != nil && open.until == p.Point.Time {
+		for group, sum := range deleted {
+			b.sums.add(group, *sum)
+		}
+	}
+	if r == nil {
+		return nil
+	}
+	all, main := b.sums.sums()
+	b.start = cmp.Or(b.start, main.from)
+	revisions := fmt.Sprint("revision ", main.first)
+	if main.last > main.first {
+		revisions = fmt.Sprint("revisions ", main.first, " to ", main.last)
+	}
+	e := r.episode(event.Deletions, "deletions", "%d keys were deleted within %s at %s",
+		all.keys, lengthOf(main.from, main.until), revisions)
+	prefix := string(wholeSegments(main.prefix))
+	e.Time, e.Until, e.Topic, e.Advice = b.start, main.until, prefix, undeleteAdvice(prefix, main)
+	if own := int64(byDeleted.total(r.rows)); own > all.keys/2 {
+		e.Culprit, e.CulpritAmount = blame(r.rows, byDeleted)+" through "+member, own
+	} else if own > all.keys/10 {
+		e.Culprit, e.CulpritAmount = ", partly "+describeClient(heaviest(r.rows, byDeleted))+" through "+member, own
+	}
+	return e
+}
+
+// undeleteAdvice names the command that brings the keys back. The record escapes bytes that are no text, and the shell
+// would not read them back. So the prefix ends before the first of them.
+func undeleteAdvice(prefix string, sum deletionSum) string {
+	for shell.Text(prefix) != prefix {
+		prefix = prefix[:len(prefix)-1]
+	}
+	words := []string{"holdfast", "undelete", fmt.Sprint("--at=", sum.first-1)}
+	if sum.revoked {
+		words = append(words, "--without-lease")
+	}
+	if words = append(words, "--prefix"); strings.HasPrefix(prefix, "-") {
+		words = append(words, "--")
+	}
+	return "to bring them back: " + shell.Command(append(words, prefix)...)
+}

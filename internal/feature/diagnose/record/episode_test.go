@@ -1,0 +1,159 @@
+package record
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"holdfast/internal/holdfastpb"
+	"holdfast/internal/lib/event"
+	"holdfast/internal/lib/ident"
+	"holdfast/internal/state/machine"
+	"holdfast/internal/state/mvcc"
+	"holdfast/internal/testkit/virtualtime"
+)
+
+func deleteNow(r *Record, revision int, prefix string, keys int64) {
+	r.Calls.AddDeletion(machine.Deletion{Deleted: mvcc.Deleted{Keys: keys, Prefix: []byte(prefix)},
+		Revision: ident.Revision(revision), Wall: time.Now().UnixNano()})
+}
+
+func storyOf(t *testing.T, records ...*Record) []*recorded {
+	story, _ := Directories(records)(t.Context(), &holdfastpb.EventsRequest{Incidents: true})
+	return story.Events
+}
+
+// However a deletion is spread over periods, it is one event with its total, dated before its first key.
+func TestDeletionsAgainstLedger(t *testing.T) {
+	for seed := range uint64(30) {
+		virtualtime.Test(t, func(t *testing.T) {
+			random, r := rand.New(rand.NewPCG(seed, 0)), start(disk(t))
+			defer r.Close(nil)
+			routine := random.Int64N(3)
+			period := func(revision int, keys int64) {
+				if routine > 0 {
+					deleteNow(r, revision, "/locks/a", routine)
+				}
+				if keys > 0 {
+					deleteNow(r, revision+1, fmt.Sprint("/jobs/", revision%7, "/"), keys)
+				}
+				pass(r, Interval, 0)
+			}
+			for range 1 + random.IntN(40) {
+				period(1, 0)
+			}
+			began, total := time.Now().UnixMilli(), int64(0)
+			for i := range 3 + random.IntN(20) {
+				keys := 200 + random.Int64N(3000)
+				period(100+2*i, keys)
+				total += keys + routine
+			}
+			for _, lasts := range []bool{true, false} {
+				events := storyOf(t, r, r) // as from two members
+				if len(events) != 1 || events[0].Amount != total || events[0].Time != began-1 ||
+					events[0].Lasts != lasts || !strings.HasSuffix(events[0].Text, "--at=100 --prefix /jobs/") {
+					t.Fatalf("seed %d: %d keys from %d on: %v", seed, total, began, events)
+				}
+				period(200, 0)
+			}
+		})
+	}
+}
+
+// A routine job does not displace an accident from "status".
+func TestAccidentStaysNotable(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		r := start(disk(t))
+		defer r.Close(nil)
+		for i, prefix := range []string{"/tmp/", "/config/", "/tmp/", "/tmp/"} {
+			pass(r, Interval, 0)
+			deleteNow(r, i+2, prefix, 600)
+			pass(r, Interval, 0)
+		}
+		if got := Notable(storyOf(t, r)); len(got) != 2 || got[0].Topic != "/config/" {
+			t.Error(got)
+		}
+	})
+}
+
+// A client that is refused now and then is one incident. It survives a crash, and never becomes usual.
+func TestLockOut(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		fs := disk(t)
+		r := start(fs)
+		defer r.Close(nil)
+		for i := range 1000 {
+			if i%12 == 0 && i < 960 {
+				r.Calls.AddFailure(Failure{"it has expired", true, true}, func() *row { return &row{User: "shop"} })
+			}
+			if pass(r, Interval, 0); i == 900 {
+				mustTell(t, Open("m1", fs, "data/record"), "it has expired; it was not over at")
+			}
+		}
+		want := "80 connections to m1 failed within 2h38m10s, mostly from the certificate of shop: it has expired"
+		if got := storyOf(t, r); len(got) != 1 || got[0].Text != want {
+			t.Error(got)
+		}
+	})
+}
+
+// A restart loop is counted, and displaces nothing from the smallest record.
+func TestRestartLoop(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		fs := disk(t)
+		for run := range 300 {
+			r := startAt(fs, "data/record", 2<<20)
+			if run == 0 {
+				r.report(event.Operation, "the cause")
+			}
+			time.Sleep(time.Second)
+			r.Close(errors.New("no good"))
+			time.Sleep(time.Second)
+		}
+		r := Open("m1", fs, "data/record")
+		mustTell(t, r, "the cause")
+		mustTell(t, r, "m1 had 294 further starts in a restart loop within 9m48s; after the last one, m1 stopped")
+		if starts := strings.Count(told(t, r), "started with"); starts != keptRuns+1 {
+			t.Errorf("%d starts have their own line", starts)
+		}
+	})
+}
+
+// Regular compactions are one line, and one by hand stands out even if it has the same caller.
+func TestCompactionsFold(t *testing.T) {
+	var events []*recorded
+	for _, second := range []int64{0, 300, 601, 700, 900, 1200, 1500} {
+		events = append(events, &recorded{Time: second * 1000, Kind: string(event.Compaction)})
+	}
+	got := foldCompactions(events)
+	if len(got) != 2 || got[0].Time != 700_000 || !strings.Contains(got[1].Text, "as 5 times before, every 5m0s") {
+		t.Error(got)
+	}
+}
+
+// Files with episodes stay readable.
+func TestGoldenEpisodes(t *testing.T) {
+	const path = "testdata/v1-episodes"
+	virtualtime.Test(t, func(t *testing.T) {
+		if *rewrite {
+			_ = os.RemoveAll(path)
+			r := startAt(vfs.Default, path, MaxBytes)
+			for i := range 3 {
+				r.SetFindings(map[string]string{"archive-fails": "The archive fails."})
+				pass(r, Interval, 0, &row{Method: "Txn", User: "u", Deleted: 600})
+				deleteNow(r, 5+i, "/a/", 600)
+			}
+			r.SetFindings(nil)
+			r.Close(nil)
+		}
+		mustTell(t, Open("m1", vfs.Default, path), "The archive fails; that ended after 30 s\n"+
+			"1200 keys were deleted within 10 s at revisions 5 to 6, mostly Txn by user u through m1; it was not "+
+			"over at 2000-01-01T00:00:20Z; to bring them back: holdfast undelete --at=4 --prefix /a/\n")
+	})
+}
