@@ -85,7 +85,10 @@ func TestCutInterrupted(t *testing.T) {
 	must(t, l.Close())
 	f, err := fs.MemFS.OpenReadWrite(testDir+"/"+segmentName(2), category)
 	must(t, err)
-	_, err = f.WriteAt([]byte{0xff}, headerSize+2000)
+	var old [1]byte // in an encrypted log it may have any value
+	_, err = f.ReadAt(old[:], headerSize+2000)
+	must(t, err)
+	_, err = f.WriteAt([]byte{^old[0]}, headerSize+2000)
 	must(t, err)
 	must(t, f.Sync())
 	plan, err := PlanCut(fs, testDir)
