@@ -2,12 +2,13 @@
 # Runs the tests, for "make test", "make integration", "make lint" and CI. Each argument is one of
 # these commands, or one of their stages:
 #
-#   test         unit parity
-#   integration  processes browser race kube bench migration packaging
+#   test         unit
+#   integration  slow parity processes browser race kube bench migration packaging
 #   lint
 #
-# A test belongs to "make integration" if its name ends in Integration, or if a stage of that command
-# has its whole package. All stages run, even after one has failed. No test gets a second run.
+# A test belongs to "make integration" if its name ends in Integration, if test/slow.txt lists it, or if a
+# stage of that command has its whole package.
+# All stages run, even after one has failed. No test gets a second run.
 # If CI is set, a skipped test fails its stage, unless test/allowed-skips.txt allows it.
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit
@@ -23,15 +24,42 @@ marked='Integration$'
 proxies=./internal/testkit/reverseproxy
 browser=test/e2e/browser
 lint=./internal/testkit/lint
-unit_packages=(etcd-server etcd-client python3-etcd3)
+unit_packages=(etcd-server etcd-client)
+cores=$(getconf _NPROCESSORS_ONLN)
+
+# The stages unit and slow share the packages in split. One skips the tests of this pattern there, and the other runs
+# them. So each test runs exactly once.
+mapfile -t split < <(awk '/^\./ && NF > 1 && !seen[$1]++ { print $1 }' test/slow.txt)
+slow_tests="^($(awk '/^\./ { for (i = 2; i <= NF; i++) print $i }' test/slow.txt | paste -sd '|'))\$"
+
+# slow_packages lists the directories of the packages whose tests are all slow. The longest come first.
+slow_packages() {
+	awk '/^\./ && NF == 1' test/slow.txt | xargs go list -e ./test/e2e | sed 's/^holdfast/./'
+}
+
+# go_test_both tests the packages in split with a flag and its pattern, and at the same time the given packages. Most
+# parallel tests only wait.
+go_test_both() {
+	local flag=$1 pattern=$2
+	shift 2
+	{
+		packages_at_once=1 go_test . -parallel 8 "$flag" "$pattern" "${split[@]}" >&3 |
+			packages_at_once=$cores go_test . -parallel 8 -skip "$marked" "$@"
+	} 3>&1
+}
 
 stage_unit() {
 	need "${unit_packages[@]}"
+	# shellcheck disable=SC2046 # one argument for each package
+	go_test_both -skip "$marked|$slow_tests" $(packages_except "$proxies" "$lint" "${split[@]}" $(slow_packages))
+}
+
+stage_slow() {
+	need "${unit_packages[@]}" python3-etcd3
 	GOBIN=$PWD/bin/h2spec go install -C test/h2spec -buildvcs=false -ldflags='-s -w' tool
 	PATH=$PWD/bin/h2spec:$PATH
-	# Most parallel tests only wait. The longest packages are named first, so that they start first.
 	# shellcheck disable=SC2046 # one argument for each package
-	go_test . -parallel 8 -skip "$marked" ./test/e2e ./internal/daemon ./internal/api/server ./internal/testkit/sim $(packages_except "$proxies")
+	go_test_both -run "$slow_tests" $(slow_packages)
 }
 
 stage_parity() {
@@ -109,12 +137,10 @@ need() {
 	scripts/packages.sh "$@" || [ -z "${CI:-}" ]
 }
 
-# download fetches what the stages of "make test" need. They repeat a step that has failed, and report it.
+# download fetches what "make test" needs. Its stage repeats a step that has failed, and reports it.
 download() {
 	need "${unit_packages[@]}"
 	go list -deps -test ./...
-	go list -C test/h2spec -deps tool
-	go list -C test/parity -deps -test ./... go.etcd.io/etcd/{server,etcdctl,etcdutl}/v3
 } >/dev/null 2>&1
 
 # packages_except lists the directories of the main module's packages, without the given ones.
@@ -132,17 +158,17 @@ go_test() {
 	# -count=1 disables go's cache of test results, because go does not know that many tests depend on
 	# the holdfast binary. Many tests wait for members, so one more package runs than there are cores.
 	# GOGC makes the compiler and the linker faster. The tests do not get it.
-	GOGC=400 go test -C "$module" -exec 'env -u GOGC' -json -count=1 -timeout=30m -p $(($(getconf _NPROCESSORS_ONLN) + 1)) "$@" ${cover[@]+"${cover[@]}"} |
+	GOGC=400 go test -C "$module" -exec 'env -u GOGC' -json -count=1 -timeout=30m -p "${packages_at_once:-$((cores + 1))}" "$@" ${cover[@]+"${cover[@]}"} |
 		bin/test/summary "$results"
 }
 
 # build_for sets up the build of a stage, and builds the binary. Package launch would do so with the same flags, but within
 # the time limit of a test. "make test" builds without cgo, as releases are built. That needs no C compiler and links
-# faster. "make integration" tests the build with cgo, which "make build" makes where there is a C compiler.
+# faster. Most of "make integration" tests the build with cgo, which "make build" makes where there is a C compiler.
 build_for() {
 	case $1 in
 	lint) return ;;
-	unit | parity) export CGO_ENABLED=0 TMPDIR=$scratch ;;
+	unit | slow | parity) export CGO_ENABLED=0 TMPDIR=$scratch ;;
 	esac
 	[ -n "${HOLDFAST_BINARY:-}" ] || build -ldflags='-s -w' -o "$binary" ./cmd/holdfast
 }
@@ -228,12 +254,13 @@ build -o bin/test/summary ./internal/testkit/summary || exit
 for name; do
 	case $name in
 	test)
-		# Downloads need the network and the build needs the processors, so they run at the same time. Then parity
-		# uses the time in which the unit tests wait for their members.
+		# Downloads need the network and the build needs the processors, so they run at the same time.
 		{ download | build_for unit >&3; } 3>&1
-		{ stage parity >&3 | stage unit; } 3>&1
+		stage unit
 		;;
 	integration)
+		# parity uses the time in which the slow tests wait for their members.
+		{ stage parity >&3 | stage slow; } 3>&1
 		stage processes
 		stage browser
 		stage race
