@@ -208,20 +208,20 @@ func costs(workloads []workload, divisor int, sizes []int) func(context.Context,
 // measure returns the server's CPU time and disk writes for a workload, with the background work that follows it.
 func (d *dataset) measure(w workload) ([]figure, error) {
 	before, err := usage.CPUTime(d.v.Pid())
-	wroteBefore, err2 := usage.WrittenBytes(d.v.Pid())
+	written := usage.CountWrites(d.t.dir)
 	times, until := 0, before+min(time.Second/2, d.t.scale.Settle/10)
 	for now := before; err == nil && (times < w.times || w.times == often && now < until); times++ {
 		if err = w.do(d); err == nil {
 			now, err = usage.CPUTime(d.v.Pid())
 		}
 	}
-	after, err3 := usage.Settle(d.ctx, d.v.Pid(), d.t.scale.Settle)
-	wrote, err4 := usage.WrittenBytes(d.v.Pid())
-	return []figure{
-		{metric: "cpu, " + w.name, unit: "ms", value: stats.Milliseconds(after-before) / float64(times),
-			ratioMark: w.mark},
-		{metric: "written, " + w.name, unit: "kB", value: float64(wrote-wroteBefore) / 1000 / float64(times)},
-	}, errors.Join(err, err2, err3, err4)
+	after, errSettle := usage.Settle(d.ctx, d.v.Pid(), d.t.scale.Settle)
+	figures := []figure{{metric: "cpu, " + w.name, unit: "ms", value: stats.Milliseconds(after-before) / float64(times),
+		ratioMark: w.mark}}
+	if bytes, known := written(); known {
+		figures = append(figures, figure{metric: "written, " + w.name, unit: "kB", value: bytes / 1e3 / float64(times)})
+	}
+	return figures, errors.Join(err, errSettle)
 }
 
 func costKey(prefix string, i int) []byte {

@@ -179,20 +179,23 @@ func space(load spaceLoad) func(context.Context, *trial) ([]figure, error) {
 			}
 			return nil
 		})
-		began := time.Now()
+		written, began := usage.CountWrites(t.dir), time.Now()
 		err = w.run(ctx, pb.NewKVClient(conn), load, spaceTurnover*t.scale.Megabytes*1e6, &bound)
 		took := time.Since(began)
 		ended.Store(true)
 		cpu, cpuErr := usage.CPUTime(v.Pid())
-		wrote, wroteErr := usage.WrittenBytes(v.Pid())
-		return []figure{
+		figures := []figure{
 			{metric: "store against bound", unit: "x", value: share},
 			{metric: "store, peak", unit: "MB", value: peak / 1e6},
 			{metric: "retained, peak", unit: "MB", value: float64(bound.Load()-spaceSlack) / 2e6},
 			{metric: "rate", unit: "MB/s", value: float64(w.written) / 1e6 / took.Seconds()},
 			{metric: "cpu/MB", unit: "ms", value: stats.Milliseconds(cpu) * 1e6 / float64(w.written)},
-			{metric: "written against sent", unit: "x", value: float64(wrote) / float64(w.written)},
-		}, errors.Join(err, sampler.Wait(), cpuErr, wroteErr)
+		}
+		if bytes, known := written(); known {
+			perByte := bytes / float64(w.written)
+			figures = append(figures, figure{metric: "written against sent", unit: "x", value: perByte})
+		}
+		return figures, errors.Join(err, sampler.Wait(), cpuErr)
 	}
 }
 

@@ -148,12 +148,3 @@ func cpuTimes(pids []int) ([]time.Duration, error) {
 	}
 	return times, nil
 }
-
-// WrittenBytes returns how much a process has written to disks.
-func WrittenBytes(pid int) (bytes int64, err error) {
-	content, err := os.ReadFile(fmt.Sprintf("/proc/%d/io", pid))
-	if err == nil {
-		bytes, err = parseStatus(content, "write_bytes:")
-	}
-	return bytes >> 10, err // parseStatus takes the number for KiB
-}
