@@ -23,8 +23,16 @@ import (
 // do not blur the prefix and the revision of a burst.
 type deletions map[string]*deletionSum
 
-// maxDeletionSums limits them. Further prefixes share one sum.
+// Beyond maxDeletionSums, further prefixes share the sum of their tree. Beyond twice as many, they all share one.
 const maxDeletionSums = 64
+
+// treeOf returns the first segment of a prefix, or "" if it has no whole one.
+func treeOf(prefix string) string {
+	if end := strings.IndexByte(prefix[min(1, len(prefix)):], '/'); end >= 0 {
+		return prefix[:end+2]
+	}
+	return ""
+}
 
 type deletionSum struct {
 	keys        int64
@@ -48,6 +56,9 @@ func (s *deletionSum) add(other deletionSum) {
 
 func (d deletions) add(group string, sum deletionSum) {
 	if d[group] == nil && len(d) >= maxDeletionSums {
+		group = treeOf(group)
+	}
+	if d[group] == nil && len(d) >= 2*maxDeletionSums {
 		group = ""
 	}
 	if d[group] == nil {
@@ -82,6 +93,43 @@ func (s *Sampler) AddDeletion(d machine.Deletion) {
 		s.mu.deletions = deletions{}
 	}
 	s.mu.deletions.add(group, sum)
+}
+
+// deletionBursts has a burst for each tree, so that two programs which delete at the same time get an event each.
+type deletionBursts struct {
+	trees map[string]*deletionBurst
+	rest  deletionBurst // of the keys without a tree, and of the trees that have no burst by themselves
+}
+
+// inspect records the bursts of a period.
+func (b *deletionBursts) inspect(to *Record, p *holdfastpb.Period, deleted deletions, clients []*row) {
+	for group := range deleted {
+		if tree := treeOf(group); tree != "" && b.trees[tree] == nil && len(b.trees) < 4*maxDeletionSums {
+			b.trees[tree] = &deletionBurst{burst: burst{periods: b.rest.periods}}
+		}
+	}
+	clients = slices.DeleteFunc(slices.Clone(clients), func(r *row) bool { return r.Deleted <= 0 })
+	for tree, burst := range b.trees {
+		inTree := func(r *row) bool { return bytes.HasPrefix(r.Key, []byte(tree)) }
+		own, ownClients := maps.Clone(deleted), slices.Clone(clients)
+		maps.DeleteFunc(own, func(group string, _ *deletionSum) bool { return treeOf(group) != tree })
+		ownClients = slices.DeleteFunc(ownClients, func(r *row) bool { return !inTree(r) })
+		e := burst.inspect(to.name, p, own, ownClients)
+		if e != nil {
+			e.Subject += " " + tree
+			to.update(e)
+		}
+		if e != nil || burst.run == nil { // its keys are told, or usual
+			maps.DeleteFunc(deleted, func(group string, _ *deletionSum) bool { return own[group] != nil })
+			clients = slices.DeleteFunc(clients, inTree)
+		}
+		if burst.run == nil && burst.average < 0.01 {
+			delete(b.trees, tree)
+		}
+	}
+	if e := b.rest.inspect(to.name, p, deleted, clients); e != nil {
+		to.update(e)
+	}
 }
 
 // deletionBurst is a burst with what its run has deleted.

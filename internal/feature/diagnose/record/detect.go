@@ -16,7 +16,7 @@ import (
 type detector struct {
 	expired, refused, load, latency burst
 
-	deleted deletionBurst
+	deleted deletionBursts
 	failed  map[Failure]*burst
 	slowest string // describes the peak of the current burst of latency
 
@@ -69,9 +69,7 @@ func (d *detector) inspect(to *Record, p *holdfastpb.Period, failed failures, de
 			clients = append(clients, r)
 		}
 	}
-	if e := d.deleted.inspect(member, p, deleted, clients); e != nil {
-		to.update(e)
-	}
+	d.deleted.inspect(to, p, deleted, clients)
 	if r := d.expired.observe(expiryRule, p, float64(byCalls.total(expiries)), expiries); r != nil {
 		keys := ""
 		if most := heaviest(r.rows, byCalls); len(most.Key) > 0 {
@@ -91,7 +89,7 @@ func (d *detector) inspect(to *Record, p *holdfastpb.Period, failed failures, de
 		if latency == r.peak {
 			d.slowest = describeLatency(p.Point, clients, to.disturbed(p))
 		}
-		to.update(r.episode(event.Slow, member, "%s was slow within %s: %s", member, r.length(), d.slowest))
+		to.update(r.episode(event.Slow, member, "%s was slow for up to %s: %s", member, r.length(), d.slowest))
 	}
 	if from, risen := d.watches.observe(p.Point.Watchers, minWatchesRise); risen {
 		sink.Report(event.Watches, "the watches on %s grew from %d to %d within %v%s",

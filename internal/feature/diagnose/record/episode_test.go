@@ -50,9 +50,9 @@ func TestDeletionsAgainstLedger(t *testing.T) {
 			}
 			began, total := time.Now().UnixMilli(), int64(0)
 			for i := range 3 + random.IntN(20) {
-				keys := 200 + random.Int64N(3000)
+				keys := 200 + 10*random.Int64N(300)
 				period(100+2*i, keys)
-				total += keys + routine
+				total += keys
 			}
 			for _, lasts := range []bool{true, false} {
 				events := storyOf(t, r, r) // as from two members
@@ -146,14 +146,14 @@ func TestGoldenEpisodes(t *testing.T) {
 			r := startAt(vfs.Default, path, MaxBytes)
 			for i := range 3 {
 				r.SetFindings(map[string]string{"archive-fails": "The archive fails."})
-				pass(r, Interval, 0, &row{Method: "Txn", User: "u", Deleted: 600})
+				pass(r, Interval, 0, &row{Method: "Txn", User: "u", Key: []byte("/a/b"), Deleted: 600})
 				deleteNow(r, 5+i, "/a/", 600)
 			}
 			r.SetFindings(nil)
 			r.Close(nil)
 		}
 		mustTell(t, Open("m1", vfs.Default, path), "The archive fails; that ended after 30 s\n"+
-			"1200 keys were deleted within 10 s at revisions 5 to 6, mostly Txn by user u through m1; it was not "+
-			"over at 2000-01-01T00:00:20Z; to bring them back: holdfast undelete --at=4 --prefix /a/\n")
+			"1200 keys were deleted within 10 s at revisions 5 to 6, mostly Txn of /a/b by user u through m1; "+
+			"it was not over at 2000-01-01T00:00:20Z; to bring them back: holdfast undelete --at=4 --prefix /a/\n")
 	})
 }

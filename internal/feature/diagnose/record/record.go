@@ -81,6 +81,7 @@ func New(name string) *Record {
 	r.mu.episodes = map[episodeKey]*openEpisode{}
 	r.periods.findings = map[string]beganFinding{}
 	r.periods.detector.failed = map[Failure]*burst{}
+	r.periods.detector.deleted.trees = map[string]*deletionBurst{}
 	return r
 }
 
