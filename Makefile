@@ -3,7 +3,8 @@
 long_suites := $(shell scripts/suites.sh names)
 
 # No target is a file.
-.PHONY: $(long_suites) $(shell sed -n 's/^\([a-z0-9-]*\):.*/\1/p' Makefile scripts/earlier-names.mk)
+targets := $(long_suites) $(shell sed -n 's/^\([a-z0-9-]*\):.*/\1/p' Makefile scripts/earlier-names.mk)
+.PHONY: $(targets)
 
 ##@ Build and run
 
@@ -36,6 +37,7 @@ lint: ## golangci-lint, which it installs in bin/tools, and the rules for layers
 
 suites: $(SUITES) ## lists the long suites; SUITES="soak chaos" runs these, and so does "make soak chaos"
 	@$(if $(SUITES),,scripts/suites.sh)
+	@$(foreach name,$(filter-out $(targets),$(SUITES)),$(error There is no suite $(name). "make suites" lists them))
 
 release-check: ## every long suite at its smallest size, as root; a second run resumes the first
 	@scripts/release-check.sh

@@ -30,6 +30,9 @@ func (m margin) limit(other float64) float64 { return other*m.factor + m.slack }
 // failureMargin has no slack: where another server fails no request, the build may fail none.
 var failureMargin = margin{factor: 1.25}
 
+// mostFailures is the percentage of a kind of request that may fail beside servers that fail more.
+const mostFailures = 1
+
 // percentiles are in ms. One that rests on too few requests is mostly chance, so it is left out.
 var percentiles = []struct {
 	name     string
@@ -151,10 +154,13 @@ func judge(results [roles]result) (findings []string) {
 			findings = append(findings, fmt.Sprintf("%s is worse than with %s", f.name, other))
 		}
 	}
-	// Without this rule, work that fails on all servers would pass.
+	// No work has a fault. Without this rule, failures would pass wherever both other servers are overloaded.
 	for _, kind := range kindsOf(results) {
-		if o := results[build].outcomes[kind]; o.failed == o.count {
+		switch o := results[build].outcomes[kind]; {
+		case o.failed == o.count:
 			findings = append(findings, kind+" never succeeds")
+		case o.failed*100 > o.count*mostFailures:
+			findings = append(findings, kind+" fails too often, whatever the other servers do")
 		}
 	}
 	return findings

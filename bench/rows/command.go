@@ -105,6 +105,7 @@ func parse(args []string) (settings, error) {
 	flags := flag.NewFlagSet("bench", flag.ContinueOnError)
 	flags.StringVar(&s.rows, "rows", marksGroup,
 		"rows to run, separated by commas: \"marks\" are those of the marks, \"all\" has some more, "+
+			"\"bounds\" are those that can fail a run, "+
 			"\"cost\" look for work that is cheaper on etcd, \"space\" measure disk use under steady load, "+
 			"\"members\" are those of three members, \"fault\" those in which one of them half lives, "+
 			"which need root and nft, \"kube\" those of a Kubernetes control plane, which take hours without -short; "+
@@ -247,14 +248,27 @@ func checkFlagsApply(given []string, chosen []row) error {
 // marksGroup is the name of the group of rows that the table of marks needs.
 const marksGroup = "marks"
 
+// boundsGroup is the name of the group of rows that have a bound.
+const boundsGroup = "bounds"
+
+func inGroup(r row, group string) bool {
+	switch group {
+	case marksGroup:
+		return !r.extra
+	case boundsGroup:
+		return slices.ContainsFunc(bounds(settings{}), func(m mark) bool { return m.Row == r.name })
+	}
+	return group == "all" || strings.HasPrefix(r.name, group+"-")
+}
+
 // chooseRows returns the rows for a list of names.
 func chooseRows(names string) ([]row, error) {
 	var chosen []row
 	for name := range strings.SplitSeq(names, ",") {
-		groups := []string{"all", marksGroup, membersGroup, kubeGroup, faultGroup, costGroup, spaceGroup}
+		groups := []string{"all", marksGroup, boundsGroup, membersGroup, kubeGroup, faultGroup, costGroup, spaceGroup}
 		if slices.Contains(groups, name) {
 			for _, r := range rows {
-				if name == "all" || name == marksGroup && !r.extra || strings.HasPrefix(r.name, name+"-") {
+				if inGroup(r, name) && !slices.ContainsFunc(chosen, func(c row) bool { return c.name == r.name }) {
 					chosen = append(chosen, r)
 				}
 			}
