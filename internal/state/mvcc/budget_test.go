@@ -311,3 +311,26 @@ func TestSortedStreamGivenUp(t *testing.T) {
 		t.Errorf("%v, and %d of %d bytes of the budget are free", err, w.s.budget.mu.free, w.s.budget.total)
 	}
 }
+
+// A sorted answer may take most of the budget, and is the same as with room for a copy of its rows.
+func TestSortedAnswerCountsOnce(t *testing.T) {
+	var bodies []string
+	for _, budget := range []int64{64 << 20, 5 << 19} {
+		w := newHarness(t, vfs.NewMem(), Options{Budgets: NewBudgets(budget)})
+		w.fillLarge(2)
+		var all []byte
+		for _, q := range []command.Range{{}, {Target: command.TargetMod}, {Target: command.TargetVersion}} {
+			q.Interval, q.Order = everything, command.OrderDescend
+			a, err := w.s.Range(t.Context(), q)
+			if err != nil || a.Kvs != 32 {
+				t.Fatalf("%+v within %d bytes: %d keys, %v", q, budget, a.Kvs, err)
+			}
+			all = append(all, a.Body...)
+			a.Release()
+		}
+		bodies = append(bodies, string(all))
+	}
+	if bodies[0] != bodies[1] {
+		t.Error("the answers differ")
+	}
+}
