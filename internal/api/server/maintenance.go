@@ -60,7 +60,8 @@ func (m *maintenanceServer) Status(context.Context, *pb.StatusRequest) (*pb.Stat
 	if why := m.s.node.NoSpaceReason(); why != "" {
 		response.Errors = append(response.Errors, why)
 	}
-	if m.s.refusesData() && !slices.ContainsFunc(alarms, func(a machine.Alarm) bool { return a.Type == command.AlarmCorrupt }) {
+	isCorrupt := func(a machine.Alarm) bool { return a.Type == command.AlarmCorrupt }
+	if m.s.refusesData() && !slices.ContainsFunc(alarms, isCorrupt) {
 		response.Errors = append(response.Errors, rpctypes.ErrorDesc(rpctypes.ErrGRPCCorrupt))
 	}
 	return response, nil
