@@ -27,10 +27,10 @@ lint=./internal/testkit/lint
 unit_packages=(etcd-server etcd-client)
 cores=$(getconf _NPROCESSORS_ONLN)
 
-# The stages unit and slow share the packages in split. One skips the tests of this pattern there, and the other runs
+# The stages unit and slow share the packages in split. One runs the tests of this pattern there, and the other skips
 # them. So each test runs exactly once.
 mapfile -t split < <(awk '/^\./ && NF > 1 && !seen[$1]++ { print $1 }' test/slow.txt)
-slow_tests="^($(awk '/^\./ { for (i = 2; i <= NF; i++) print $i }' test/slow.txt | paste -sd '|'))\$"
+quick_tests="^($(awk '/^\./ { for (i = 2; i <= NF; i++) print $i }' test/slow.txt | paste -sd '|'))\$"
 
 # slow_packages lists the directories of the packages whose tests are all slow. The longest come first.
 slow_packages() {
@@ -51,7 +51,7 @@ go_test_both() {
 stage_unit() {
 	need "${unit_packages[@]}"
 	# shellcheck disable=SC2046 # one argument for each package
-	go_test_both -skip "$marked|$slow_tests" $(packages_except "$proxies" "$lint" "${split[@]}" $(slow_packages))
+	go_test_both -run "$quick_tests" $(packages_except "$proxies" "$lint" "${split[@]}" $(slow_packages))
 }
 
 stage_slow() {
@@ -59,7 +59,7 @@ stage_slow() {
 	GOBIN=$PWD/bin/h2spec go install -C test/h2spec -buildvcs=false -ldflags='-s -w' tool
 	PATH=$PWD/bin/h2spec:$PATH
 	# shellcheck disable=SC2046 # one argument for each package
-	go_test_both -run "$slow_tests" $(slow_packages)
+	go_test_both -skip "$marked|$quick_tests" $(slow_packages)
 }
 
 stage_parity() {
