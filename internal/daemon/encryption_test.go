@@ -140,7 +140,17 @@ func testNothingIsReadable(t *testing.T) {
 	}
 	large := strings.Repeat(value(0), 40) // for a blob file
 	c.Put(all, "large", large)
-	c.Put(all, "~"+marker, value(0)) // the last key of a table is in the manifest
+	// The last key of a table is in the manifest. After the first flush, no other new key can take that place.
+	for _, version := range []string{"first", "second"} {
+		c.Put(all, "~"+marker, version)
+		for _, m := range c.Members {
+			c.MustRead(c.Client(m), "~"+marker, version)
+			h, err := m.Node().Hold()
+			must(h, err)
+			must(nil, h.DB.Flush())
+			h.Release()
+		}
+	}
 	c.Eventually("use leases, users and the history", func(ctx context.Context) error {
 		lease, err := all.Grant(ctx, 1000)
 		if err != nil {
