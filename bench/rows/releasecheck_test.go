@@ -9,7 +9,7 @@ import (
 
 // "make release-check" runs every row that has a bound.
 func TestReleaseCheckHasAllBounds(t *testing.T) {
-	out, err := exec.Command("../../scripts/suites.sh", "smallest", "bench").Output()
+	out, err := exec.Command("../scripts/suites.sh", "smallest", "bench").Output()
 	if err != nil {
 		t.Fatal(err)
 	}
