@@ -49,7 +49,9 @@ func TestEncryptedBackups(t *testing.T) {
 	private, public := crypt.NewRecoveryKey()
 	path, dir := crypttest.KeyFile(t, old), filepath.Join(t.TempDir(), "backups")
 	key, wrong, inSafe := "--encryption-key="+path, "--encryption-key="+crypttest.KeyFile(t), "--encryption-key="+crypttest.KeyFile(t, private)
-	endpoint := "--endpoints=" + membertest.StartOnDisk(t, membertest.Settings()).ClientEndpoints()[0]
+	settings := membertest.Settings()
+	settings.BcryptCost = 4 // the default takes seconds with the race detector
+	endpoint := "--endpoints=" + membertest.StartOnDisk(t, settings).ClientEndpoints()[0]
 	backup := func(succeeds bool, says string, flags ...string) {
 		t.Helper()
 		expect(t, succeeds, says, append([]string{"backup", dir, endpoint}, flags...)...)
