@@ -193,8 +193,14 @@ func TestQuietWatchesSurvive(t *testing.T) {
 			t.Fatalf("instead of the last progress notification: %+v", r)
 		}
 		for i, watch := range []clientv3.WatchChan{old, notified, recent} {
-			if r := <-watch; len(r.Events) != 1 {
-				t.Errorf("watch %d gets %+v", i, r)
+			r := <-watch
+			// A watch that has asked for notifications may get more of them, but none may pass the change.
+			var promised int64
+			for ; watch == notified && r.IsProgressNotify(); r = <-watch {
+				promised = max(promised, r.Header.Revision)
+			}
+			if len(r.Events) != 1 || r.Events[0].Kv.ModRevision <= promised {
+				t.Errorf("watch %d gets %+v after the progress to revision %d", i, r, promised)
 			}
 		}
 	})
