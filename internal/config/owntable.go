@@ -16,7 +16,11 @@ func (c *Config) holdfastSettings() []Setting {
 		number(&c.AutoCompactionRetentionRevisions, "auto-compaction-retention-revisions", "0").between(0, 1<<62).
 			help("How many revisions are kept in addition to a periodic --auto-compaction-retention. A revision is compacted when neither setting keeps it. 0 switches it off."),
 		textList(&c.Peers, "peers", "").checked(checkPeers).
-			help("All members of the cluster: hosts, or name=https://host:port. It replaces --initial-cluster, and is the same on every machine and at every start. The member finds itself in the list by --name or by its addresses, and takes its default URLs from there. An emptied or newly listed member joins by itself. It needs verified peer certificates."),
+			help("All members of the cluster: hosts, or name=https://host:port. It replaces --initial-cluster, and "+
+				"is the same on every machine and at every start. The member finds itself in the list by --name or "+
+				"by its addresses, and takes its default URLs from there. An emptied or newly listed member joins "+
+				"by itself. A new item that ends in :observer joins as an observer. "+
+				"It needs verified peer certificates."),
 		text(&c.PeersFile, "peers-file", "").
 			help("A file with the list of --peers: items on lines or between commas, and comments after #. It is read again when it changes."),
 		duration(&c.PeersRemoveAfter, "peers-remove-after", "5m0s").lasting(time.Second, 10000*time.Hour).

@@ -30,13 +30,18 @@ type Peer struct {
 	Named bool // the item has an equals sign
 	// URL is the member's peer URL. Its scheme is https.
 	URL url.URL
+	// Observer is set if the item ends in ObserverMark.
+	Observer bool
 }
+
+// ObserverMark at the end of an item makes the first member at its URL an observer.
+const ObserverMark = ":observer"
 
 // ListsPeers reports whether a list decides who is a member: --peers or --peers-file.
 func (c *Config) ListsPeers() bool { return len(c.Peers) > 0 || c.PeersFile != "" }
 
 // ParsePeers reads a list of members. Commas or line breaks separate the items, and # begins a comment. An item is a
-// host, host:port or a URL, with an optional name= before it. The error is an ErrValue.
+// host, host:port or a URL, with an optional name= before it and ObserverMark after it. The error is an ErrValue.
 func ParsePeers(text string) ([]Peer, error) {
 	peers, complaint := decodePeers(text)
 	if complaint != "" {
@@ -64,6 +69,9 @@ func decodePeers(text string) (peers []Peer, complaint string) {
 	if len(peers) == 0 {
 		return nil, "must have at least one member"
 	}
+	if !slices.ContainsFunc(peers, func(p Peer) bool { return !p.Observer }) {
+		return nil, "must have at least one member that is not marked as an observer"
+	}
 	return peers, ""
 }
 
@@ -75,7 +83,8 @@ func decodePeer(item string) (p Peer, complaint string) {
 	if !named {
 		address = item
 	}
-	address = strings.TrimSuffix(strings.TrimPrefix(strings.TrimSpace(address), "https://"), "/")
+	address, observer := strings.CutSuffix(strings.TrimSpace(address), ObserverMark)
+	address = strings.TrimSuffix(strings.TrimPrefix(address, "https://"), "/")
 	if strings.Contains(address, "://") {
 		return p, fmt.Sprintf("must have only https URLs, because a member is admitted by its certificate (%q is invalid)", item)
 	}
@@ -88,6 +97,7 @@ func decodePeer(item string) (p Peer, complaint string) {
 		return p, fmt.Sprintf("must have items such as 10.0.0.1, host:2380 or name=https://host:2380, at which others reach a member (%q is invalid)", item)
 	}
 	p = Peer{Name: strings.TrimSpace(name), Named: named, URL: url.URL{Scheme: "https", Host: net.JoinHostPort(host, port)}}
+	p.Observer = observer
 	if !named {
 		if p.Name = host; port != "2380" {
 			p.Name = p.URL.Host

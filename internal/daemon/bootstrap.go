@@ -81,7 +81,7 @@ func (m *Member) bootstrap(ctx context.Context, dir *datadir.Dir) (b wiring.Boot
 	}
 	s := m.starter(dir, b.Members)
 	if s.Existing {
-		err = m.join(ctx, s, d, b.Members)
+		b.Join.Lineage, err = m.join(ctx, s, d, b.Members)
 		b.Members, b.Join.Cluster, b.Join.Member = nil, ident.ClusterID(s.Cluster), ident.MemberID(s.Member)
 		return b, err
 	}
@@ -131,23 +131,25 @@ func identityOf(token string, list []config.InitialMember, name string) (cluster
 
 // join asks the members of an existing cluster for the ids of the cluster and of this member, and sets them
 // in s. They may not have applied the change that adds this member yet, so it asks all of them repeatedly,
-// for up to joinTimeout.
-func (m *Member) join(ctx context.Context, s *survey.Starter, d survey.Directory, list []config.InitialMember) error {
+// for up to joinTimeout. It returns the lineage of the cluster.
+func (m *Member) join(
+	ctx context.Context, s *survey.Starter, d survey.Directory, list []config.InitialMember,
+) (lineage ident.Lineage, _ error) {
 	for deadline := time.Now().Add(joinTimeout); ; {
 		answers := survey.Ask(ctx, s.Network, d, s.Settings)
 		var notFound error
 		for _, a := range answers {
 			if a.Err == nil && a.Members != nil && s.Member == 0 {
-				s.Cluster = a.Cluster
+				s.Cluster, lineage = a.Cluster, a.Lineage
 				s.Member, notFound = m.findSelf(ctx, a, list)
 			}
 		}
 		v, err := s.Judge(d, answers)
 		if err != nil || s.Member != 0 {
-			return err
+			return lineage, err
 		}
 		if ctx.Err() != nil || time.Now().After(deadline) {
-			return cmp.Or(notFound, errors.New(v.Why))
+			return lineage, cmp.Or(notFound, errors.New(v.Why))
 		}
 		throttle.Sleep(ctx, peerQueryTimeout/2)
 	}

@@ -66,7 +66,7 @@ func (m *Member) starter(dir *datadir.Dir, list []config.InitialMember) *survey.
 	s.Request = survey.Request{Name: c.Name, URL: m.place.url, Attempt: s.Attempt, MachineMin: machine.Oldest(),
 		MachineMax: cmp.Or(m.env.MachineMax, machine.Latest())}
 	if m.place.list != nil {
-		s.List = m.place.list.URLs
+		s.List = m.place.list.List
 	}
 	return s
 }
@@ -110,15 +110,19 @@ func (m *Member) enter(ctx context.Context, dir *datadir.Dir, d survey.Directory
 }
 
 // watchForOtherClusters looks for another cluster that has started at the listed peer URLs after this member, until ctx ends.
-// It only reports one, because no member can know which cluster has the right data.
+// It only reports one, because no member can know which cluster has the right data. A recovery is the exception.
 func (m *Member) watchForOtherClusters(ctx context.Context) {
 	s := wiring.SettingsOf(&m.config, m.config.InitialCluster, m.place.url)
 	node.Every(ctx, node.SystemClock(), otherClustersInterval, func() {
 		if s.Listed = m.place.list != nil; s.Listed {
 			s.Peers, _ = m.place.list.URLs() // the last good list will do
 		}
-		urls := survey.OtherClusters(ctx, m.surveyClient(), survey.StatusOf(m.node, m.transport.Met), s)
-		urls = append(urls, m.rivals.urls(m.omitsRival)...)
+		others := survey.OtherClusters(ctx, m.surveyClient(), survey.StatusOf(m.node, m.transport.Met), s)
+		m.stopIfReplaced(others...)
+		urls := m.rivals.urls(m.omitsRival)
+		for _, a := range others {
+			urls = append(urls, a.From)
+		}
 		slices.Sort(urls)
 		urls = slices.Compact(urls)
 		if before, _ := m.otherClusters.Swap(urls).([]string); len(urls) > len(before) {
@@ -208,9 +212,10 @@ func (m *Member) reportList(d *holdfastpb.MemberDetails) {
 	for i, path := range d.RemovedFolders {
 		d.RemovedFolders[i] = strings.ToValidUTF8(path, "?")
 	}
+	d.Recoveries = uint32(len(m.node.Lineage.Recoveries))
 	if m.place.list != nil {
-		var err error
-		if d.Peers, err = m.place.list.URLs(); err != nil {
+		list, err := m.place.list.List()
+		if d.Peers, d.MarkedPeers = list.URLs, list.Marked; err != nil {
 			d.PeersError = strings.ToValidUTF8(err.Error(), "?")
 		}
 	}

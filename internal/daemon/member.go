@@ -279,7 +279,7 @@ func (m *Member) openCore(ctx context.Context, o Options) (err error) {
 		Transport:   m.newTransport, AwaitKey: m.startup.awaitPlugin(ctx), Opened: m.useScratch, Canceled: ctx.Err,
 	}
 	if m.place.list != nil {
-		options.Peers, options.ListedURL = m.place.list.URLs, m.place.url
+		options.Peers, options.ListedURL = m.place.list.List, m.place.url
 	}
 	if m.core, err = wiring.Open(&m.config, options); err != nil {
 		return m.addRevisions(ctx, err)
@@ -456,6 +456,8 @@ func (m *Member) Summary() string {
 		role = "Leader"
 	} else if status.Learner {
 		role = "Learner"
+	} else if status.Observer {
+		role = "Observer"
 	}
 	switch state, _ := m.server.Verdict(); {
 	case state.Reason() != "":

@@ -144,7 +144,7 @@ func (m *Member) callPeer(ctx context.Context, to ident.MemberID, method string,
 // says why, for how long it has been silent, and whether it is connected
 // nevertheless.
 func (m *Member) reportOf(ctx context.Context, of member.Member) *holdfastpb.MemberReport {
-	r := &holdfastpb.MemberReport{Member: &holdfastpb.Member{Id: uint64(of.ID), Name: of.Name, PeerUrls: of.PeerURLs, ClientUrls: of.ClientURLs, IsLearner: of.Learner}}
+	r := &holdfastpb.MemberReport{Member: server.MemberMessage(of)}
 	begun := time.Now()
 	err := m.fetchReport(ctx, of.ID, r)
 	if err == nil {

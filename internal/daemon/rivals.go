@@ -57,6 +57,12 @@ func (m *Member) mustYield(ctx context.Context, urls []string) bool {
 	return yield
 }
 
+// askOtherHistory is transport.Config.OtherHistory. Such a peer never outvotes this member, but may have replaced it.
+func (m *Member) askOtherHistory(ctx context.Context, urls []string) {
+	rival, _ := survey.AskRival(ctx, m.surveyClient(), survey.StatusOf(m.node, m.transport.Met), urls)
+	m.stopIfReplaced(rival)
+}
+
 // awaitVerdict waits for a running call of mustYield. It reports whether any call has said that the member must stop.
 func (r *rivals) awaitVerdict(ctx context.Context) bool {
 	if r.asking.Acquire(ctx, 1) == nil {

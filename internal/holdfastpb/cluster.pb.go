@@ -31,6 +31,10 @@ const (
 	Operation_ADD_LEARNER Operation = 2
 	Operation_PROMOTE     Operation = 3
 	Operation_REMOVE      Operation = 4
+	// These need machine version 7.
+	Operation_ADD_OBSERVER  Operation = 5
+	Operation_MAKE_OBSERVER Operation = 6 // of a voter or a learner; a leader hands over first
+	Operation_MAKE_VOTER    Operation = 7 // of an observer or a learner that keeps up with the leader
 )
 
 // Enum value maps for Operation.
@@ -41,13 +45,19 @@ var (
 		2: "ADD_LEARNER",
 		3: "PROMOTE",
 		4: "REMOVE",
+		5: "ADD_OBSERVER",
+		6: "MAKE_OBSERVER",
+		7: "MAKE_VOTER",
 	}
 	Operation_value = map[string]int32{
-		"NONE":        0,
-		"ADD_VOTER":   1,
-		"ADD_LEARNER": 2,
-		"PROMOTE":     3,
-		"REMOVE":      4,
+		"NONE":          0,
+		"ADD_VOTER":     1,
+		"ADD_LEARNER":   2,
+		"PROMOTE":       3,
+		"REMOVE":        4,
+		"ADD_OBSERVER":  5,
+		"MAKE_OBSERVER": 6,
+		"MAKE_VOTER":    7,
 	}
 )
 
@@ -304,7 +314,7 @@ func (x *ChangeResponse) GetMembers() []*Member {
 	return nil
 }
 
-// Member has the fields of etcdserverpb.Member.
+// Member has the fields of etcdserverpb.Member, and one of its own.
 type Member struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -312,6 +322,7 @@ type Member struct {
 	PeerUrls      []string               `protobuf:"bytes,3,rep,name=peer_urls,json=peerUrls,proto3" json:"peer_urls,omitempty"`
 	ClientUrls    []string               `protobuf:"bytes,4,rep,name=client_urls,json=clientUrls,proto3" json:"client_urls,omitempty"`
 	IsLearner     bool                   `protobuf:"varint,5,opt,name=is_learner,json=isLearner,proto3" json:"is_learner,omitempty"`
+	IsObserver    bool                   `protobuf:"varint,100,opt,name=is_observer,json=isObserver,proto3" json:"is_observer,omitempty"` // a learner that serves all requests and is not promoted
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -381,6 +392,101 @@ func (x *Member) GetIsLearner() bool {
 	return false
 }
 
+func (x *Member) GetIsObserver() bool {
+	if x != nil {
+		return x.IsObserver
+	}
+	return false
+}
+
+type RolesRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RolesRequest) Reset() {
+	*x = RolesRequest{}
+	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RolesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RolesRequest) ProtoMessage() {}
+
+func (x *RolesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RolesRequest.ProtoReflect.Descriptor instead.
+func (*RolesRequest) Descriptor() ([]byte, []int) {
+	return file_internal_holdfastpb_cluster_proto_rawDescGZIP(), []int{5}
+}
+
+type RolesResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Header        *ResponseHeader        `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"` // without a revision
+	Members       []*Member              `protobuf:"bytes,2,rep,name=members,proto3" json:"members,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RolesResponse) Reset() {
+	*x = RolesResponse{}
+	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RolesResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RolesResponse) ProtoMessage() {}
+
+func (x *RolesResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RolesResponse.ProtoReflect.Descriptor instead.
+func (*RolesResponse) Descriptor() ([]byte, []int) {
+	return file_internal_holdfastpb_cluster_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *RolesResponse) GetHeader() *ResponseHeader {
+	if x != nil {
+		return x.Header
+	}
+	return nil
+}
+
+func (x *RolesResponse) GetMembers() []*Member {
+	if x != nil {
+		return x.Members
+	}
+	return nil
+}
+
 type RepairRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The member to repair; 0 means the one that is asked. A member in quarantine cannot check a password, so such callers ask
@@ -392,7 +498,7 @@ type RepairRequest struct {
 
 func (x *RepairRequest) Reset() {
 	*x = RepairRequest{}
-	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[5]
+	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -404,7 +510,7 @@ func (x *RepairRequest) String() string {
 func (*RepairRequest) ProtoMessage() {}
 
 func (x *RepairRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[5]
+	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -417,7 +523,7 @@ func (x *RepairRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RepairRequest.ProtoReflect.Descriptor instead.
 func (*RepairRequest) Descriptor() ([]byte, []int) {
-	return file_internal_holdfastpb_cluster_proto_rawDescGZIP(), []int{5}
+	return file_internal_holdfastpb_cluster_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *RepairRequest) GetMember() uint64 {
@@ -440,7 +546,7 @@ type RepairResponse struct {
 
 func (x *RepairResponse) Reset() {
 	*x = RepairResponse{}
-	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[6]
+	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -452,7 +558,7 @@ func (x *RepairResponse) String() string {
 func (*RepairResponse) ProtoMessage() {}
 
 func (x *RepairResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[6]
+	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -465,7 +571,7 @@ func (x *RepairResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RepairResponse.ProtoReflect.Descriptor instead.
 func (*RepairResponse) Descriptor() ([]byte, []int) {
-	return file_internal_holdfastpb_cluster_proto_rawDescGZIP(), []int{6}
+	return file_internal_holdfastpb_cluster_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *RepairResponse) GetHeader() *ResponseHeader {
@@ -511,7 +617,7 @@ type PurgeRequest struct {
 
 func (x *PurgeRequest) Reset() {
 	*x = PurgeRequest{}
-	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[7]
+	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -523,7 +629,7 @@ func (x *PurgeRequest) String() string {
 func (*PurgeRequest) ProtoMessage() {}
 
 func (x *PurgeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[7]
+	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -536,7 +642,7 @@ func (x *PurgeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PurgeRequest.ProtoReflect.Descriptor instead.
 func (*PurgeRequest) Descriptor() ([]byte, []int) {
-	return file_internal_holdfastpb_cluster_proto_rawDescGZIP(), []int{7}
+	return file_internal_holdfastpb_cluster_proto_rawDescGZIP(), []int{9}
 }
 
 type PurgeResponse struct {
@@ -553,7 +659,7 @@ type PurgeResponse struct {
 
 func (x *PurgeResponse) Reset() {
 	*x = PurgeResponse{}
-	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[8]
+	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -565,7 +671,7 @@ func (x *PurgeResponse) String() string {
 func (*PurgeResponse) ProtoMessage() {}
 
 func (x *PurgeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[8]
+	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -578,7 +684,7 @@ func (x *PurgeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PurgeResponse.ProtoReflect.Descriptor instead.
 func (*PurgeResponse) Descriptor() ([]byte, []int) {
-	return file_internal_holdfastpb_cluster_proto_rawDescGZIP(), []int{8}
+	return file_internal_holdfastpb_cluster_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *PurgeResponse) GetHeader() *ResponseHeader {
@@ -636,7 +742,7 @@ type BackupRequest struct {
 
 func (x *BackupRequest) Reset() {
 	*x = BackupRequest{}
-	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[9]
+	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -648,7 +754,7 @@ func (x *BackupRequest) String() string {
 func (*BackupRequest) ProtoMessage() {}
 
 func (x *BackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[9]
+	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -661,7 +767,7 @@ func (x *BackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupRequest.ProtoReflect.Descriptor instead.
 func (*BackupRequest) Descriptor() ([]byte, []int) {
-	return file_internal_holdfastpb_cluster_proto_rawDescGZIP(), []int{9}
+	return file_internal_holdfastpb_cluster_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *BackupRequest) GetMark() uint64 {
@@ -709,7 +815,7 @@ type BackupResponse struct {
 
 func (x *BackupResponse) Reset() {
 	*x = BackupResponse{}
-	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[10]
+	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -721,7 +827,7 @@ func (x *BackupResponse) String() string {
 func (*BackupResponse) ProtoMessage() {}
 
 func (x *BackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[10]
+	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -734,7 +840,7 @@ func (x *BackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupResponse.ProtoReflect.Descriptor instead.
 func (*BackupResponse) Descriptor() ([]byte, []int) {
-	return file_internal_holdfastpb_cluster_proto_rawDescGZIP(), []int{10}
+	return file_internal_holdfastpb_cluster_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *BackupResponse) GetChunk() []byte {
@@ -802,7 +908,7 @@ type ConfirmBackupRequest struct {
 
 func (x *ConfirmBackupRequest) Reset() {
 	*x = ConfirmBackupRequest{}
-	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[11]
+	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -814,7 +920,7 @@ func (x *ConfirmBackupRequest) String() string {
 func (*ConfirmBackupRequest) ProtoMessage() {}
 
 func (x *ConfirmBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[11]
+	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -827,7 +933,7 @@ func (x *ConfirmBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmBackupRequest.ProtoReflect.Descriptor instead.
 func (*ConfirmBackupRequest) Descriptor() ([]byte, []int) {
-	return file_internal_holdfastpb_cluster_proto_rawDescGZIP(), []int{11}
+	return file_internal_holdfastpb_cluster_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ConfirmBackupRequest) GetMark() uint64 {
@@ -845,7 +951,7 @@ type ConfirmBackupResponse struct {
 
 func (x *ConfirmBackupResponse) Reset() {
 	*x = ConfirmBackupResponse{}
-	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[12]
+	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -857,7 +963,7 @@ func (x *ConfirmBackupResponse) String() string {
 func (*ConfirmBackupResponse) ProtoMessage() {}
 
 func (x *ConfirmBackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[12]
+	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -870,7 +976,7 @@ func (x *ConfirmBackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmBackupResponse.ProtoReflect.Descriptor instead.
 func (*ConfirmBackupResponse) Descriptor() ([]byte, []int) {
-	return file_internal_holdfastpb_cluster_proto_rawDescGZIP(), []int{12}
+	return file_internal_holdfastpb_cluster_proto_rawDescGZIP(), []int{14}
 }
 
 type AuditRequest struct {
@@ -885,7 +991,7 @@ type AuditRequest struct {
 
 func (x *AuditRequest) Reset() {
 	*x = AuditRequest{}
-	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[13]
+	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -897,7 +1003,7 @@ func (x *AuditRequest) String() string {
 func (*AuditRequest) ProtoMessage() {}
 
 func (x *AuditRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[13]
+	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -910,7 +1016,7 @@ func (x *AuditRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditRequest.ProtoReflect.Descriptor instead.
 func (*AuditRequest) Descriptor() ([]byte, []int) {
-	return file_internal_holdfastpb_cluster_proto_rawDescGZIP(), []int{13}
+	return file_internal_holdfastpb_cluster_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *AuditRequest) GetFollow() bool {
@@ -953,7 +1059,7 @@ type AuditResponse struct {
 
 func (x *AuditResponse) Reset() {
 	*x = AuditResponse{}
-	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[14]
+	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -965,7 +1071,7 @@ func (x *AuditResponse) String() string {
 func (*AuditResponse) ProtoMessage() {}
 
 func (x *AuditResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[14]
+	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -978,7 +1084,7 @@ func (x *AuditResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditResponse.ProtoReflect.Descriptor instead.
 func (*AuditResponse) Descriptor() ([]byte, []int) {
-	return file_internal_holdfastpb_cluster_proto_rawDescGZIP(), []int{14}
+	return file_internal_holdfastpb_cluster_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *AuditResponse) GetLines() []byte {
@@ -1014,7 +1120,7 @@ type AuditMark struct {
 
 func (x *AuditMark) Reset() {
 	*x = AuditMark{}
-	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[15]
+	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1026,7 +1132,7 @@ func (x *AuditMark) String() string {
 func (*AuditMark) ProtoMessage() {}
 
 func (x *AuditMark) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[15]
+	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1039,7 +1145,7 @@ func (x *AuditMark) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditMark.ProtoReflect.Descriptor instead.
 func (*AuditMark) Descriptor() ([]byte, []int) {
-	return file_internal_holdfastpb_cluster_proto_rawDescGZIP(), []int{15}
+	return file_internal_holdfastpb_cluster_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *AuditMark) GetMember() uint64 {
@@ -1073,7 +1179,7 @@ type HashRequest struct {
 
 func (x *HashRequest) Reset() {
 	*x = HashRequest{}
-	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[16]
+	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1085,7 +1191,7 @@ func (x *HashRequest) String() string {
 func (*HashRequest) ProtoMessage() {}
 
 func (x *HashRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[16]
+	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1098,7 +1204,7 @@ func (x *HashRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashRequest.ProtoReflect.Descriptor instead.
 func (*HashRequest) Descriptor() ([]byte, []int) {
-	return file_internal_holdfastpb_cluster_proto_rawDescGZIP(), []int{16}
+	return file_internal_holdfastpb_cluster_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *HashRequest) GetRevision() int64 {
@@ -1130,7 +1236,7 @@ type HashResponse struct {
 
 func (x *HashResponse) Reset() {
 	*x = HashResponse{}
-	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[17]
+	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1142,7 +1248,7 @@ func (x *HashResponse) String() string {
 func (*HashResponse) ProtoMessage() {}
 
 func (x *HashResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[17]
+	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1155,7 +1261,7 @@ func (x *HashResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashResponse.ProtoReflect.Descriptor instead.
 func (*HashResponse) Descriptor() ([]byte, []int) {
-	return file_internal_holdfastpb_cluster_proto_rawDescGZIP(), []int{17}
+	return file_internal_holdfastpb_cluster_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *HashResponse) GetHeader() *ResponseHeader {
@@ -1201,7 +1307,7 @@ type MachineVersionRequest struct {
 
 func (x *MachineVersionRequest) Reset() {
 	*x = MachineVersionRequest{}
-	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[18]
+	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1213,7 +1319,7 @@ func (x *MachineVersionRequest) String() string {
 func (*MachineVersionRequest) ProtoMessage() {}
 
 func (x *MachineVersionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[18]
+	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1226,7 +1332,7 @@ func (x *MachineVersionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MachineVersionRequest.ProtoReflect.Descriptor instead.
 func (*MachineVersionRequest) Descriptor() ([]byte, []int) {
-	return file_internal_holdfastpb_cluster_proto_rawDescGZIP(), []int{18}
+	return file_internal_holdfastpb_cluster_proto_rawDescGZIP(), []int{20}
 }
 
 type MachineVersionResponse struct {
@@ -1241,7 +1347,7 @@ type MachineVersionResponse struct {
 
 func (x *MachineVersionResponse) Reset() {
 	*x = MachineVersionResponse{}
-	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[19]
+	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1253,7 +1359,7 @@ func (x *MachineVersionResponse) String() string {
 func (*MachineVersionResponse) ProtoMessage() {}
 
 func (x *MachineVersionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[19]
+	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1266,7 +1372,7 @@ func (x *MachineVersionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MachineVersionResponse.ProtoReflect.Descriptor instead.
 func (*MachineVersionResponse) Descriptor() ([]byte, []int) {
-	return file_internal_holdfastpb_cluster_proto_rawDescGZIP(), []int{19}
+	return file_internal_holdfastpb_cluster_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *MachineVersionResponse) GetHeader() *ResponseHeader {
@@ -1309,7 +1415,7 @@ type MemberVersion struct {
 
 func (x *MemberVersion) Reset() {
 	*x = MemberVersion{}
-	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[20]
+	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1321,7 +1427,7 @@ func (x *MemberVersion) String() string {
 func (*MemberVersion) ProtoMessage() {}
 
 func (x *MemberVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[20]
+	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1334,7 +1440,7 @@ func (x *MemberVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberVersion.ProtoReflect.Descriptor instead.
 func (*MemberVersion) Descriptor() ([]byte, []int) {
-	return file_internal_holdfastpb_cluster_proto_rawDescGZIP(), []int{20}
+	return file_internal_holdfastpb_cluster_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *MemberVersion) GetId() uint64 {
@@ -1374,7 +1480,7 @@ type RaiseMachineVersionRequest struct {
 
 func (x *RaiseMachineVersionRequest) Reset() {
 	*x = RaiseMachineVersionRequest{}
-	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[21]
+	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1386,7 +1492,7 @@ func (x *RaiseMachineVersionRequest) String() string {
 func (*RaiseMachineVersionRequest) ProtoMessage() {}
 
 func (x *RaiseMachineVersionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[21]
+	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1399,7 +1505,7 @@ func (x *RaiseMachineVersionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseMachineVersionRequest.ProtoReflect.Descriptor instead.
 func (*RaiseMachineVersionRequest) Descriptor() ([]byte, []int) {
-	return file_internal_holdfastpb_cluster_proto_rawDescGZIP(), []int{21}
+	return file_internal_holdfastpb_cluster_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *RaiseMachineVersionRequest) GetVersion() uint32 {
@@ -1420,7 +1526,7 @@ type RaiseMachineVersionResponse struct {
 
 func (x *RaiseMachineVersionResponse) Reset() {
 	*x = RaiseMachineVersionResponse{}
-	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[22]
+	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1432,7 +1538,7 @@ func (x *RaiseMachineVersionResponse) String() string {
 func (*RaiseMachineVersionResponse) ProtoMessage() {}
 
 func (x *RaiseMachineVersionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[22]
+	mi := &file_internal_holdfastpb_cluster_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1445,7 +1551,7 @@ func (x *RaiseMachineVersionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseMachineVersionResponse.ProtoReflect.Descriptor instead.
 func (*RaiseMachineVersionResponse) Descriptor() ([]byte, []int) {
-	return file_internal_holdfastpb_cluster_proto_rawDescGZIP(), []int{22}
+	return file_internal_holdfastpb_cluster_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *RaiseMachineVersionResponse) GetHeader() *ResponseHeader {
@@ -1488,7 +1594,7 @@ const file_internal_holdfastpb_cluster_proto_rawDesc = "" +
 	"\tpeer_urls\x18\x03 \x03(\tR\bpeerUrls\"t\n" +
 	"\x0eChangeResponse\x123\n" +
 	"\x06header\x18\x01 \x01(\v2\x1b.holdfast.v1.ResponseHeaderR\x06header\x12-\n" +
-	"\amembers\x18\x02 \x03(\v2\x13.holdfast.v1.MemberR\amembers\"\x89\x01\n" +
+	"\amembers\x18\x02 \x03(\v2\x13.holdfast.v1.MemberR\amembers\"\xaa\x01\n" +
 	"\x06Member\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1b\n" +
@@ -1496,7 +1602,13 @@ const file_internal_holdfastpb_cluster_proto_rawDesc = "" +
 	"\vclient_urls\x18\x04 \x03(\tR\n" +
 	"clientUrls\x12\x1d\n" +
 	"\n" +
-	"is_learner\x18\x05 \x01(\bR\tisLearner\"'\n" +
+	"is_learner\x18\x05 \x01(\bR\tisLearner\x12\x1f\n" +
+	"\vis_observer\x18d \x01(\bR\n" +
+	"isObserver\"\x0e\n" +
+	"\fRolesRequest\"s\n" +
+	"\rRolesResponse\x123\n" +
+	"\x06header\x18\x01 \x01(\v2\x1b.holdfast.v1.ResponseHeaderR\x06header\x12-\n" +
+	"\amembers\x18\x02 \x03(\v2\x13.holdfast.v1.MemberR\amembers\"'\n" +
 	"\rRepairRequest\x12\x16\n" +
 	"\x06member\x18\x01 \x01(\x04R\x06member\"\xaf\x01\n" +
 	"\x0eRepairResponse\x123\n" +
@@ -1570,16 +1682,21 @@ const file_internal_holdfastpb_cluster_proto_rawDesc = "" +
 	"\x1bRaiseMachineVersionResponse\x123\n" +
 	"\x06header\x18\x01 \x01(\v2\x1b.holdfast.v1.ResponseHeaderR\x06header\x12\x1a\n" +
 	"\bprevious\x18\x02 \x01(\rR\bprevious\x12\x18\n" +
-	"\aversion\x18\x03 \x01(\rR\aversion*N\n" +
+	"\aversion\x18\x03 \x01(\rR\aversion*\x83\x01\n" +
 	"\tOperation\x12\b\n" +
 	"\x04NONE\x10\x00\x12\r\n" +
 	"\tADD_VOTER\x10\x01\x12\x0f\n" +
 	"\vADD_LEARNER\x10\x02\x12\v\n" +
 	"\aPROMOTE\x10\x03\x12\n" +
 	"\n" +
-	"\x06REMOVE\x10\x042\xb0\x05\n" +
+	"\x06REMOVE\x10\x04\x12\x10\n" +
+	"\fADD_OBSERVER\x10\x05\x12\x11\n" +
+	"\rMAKE_OBSERVER\x10\x06\x12\x0e\n" +
+	"\n" +
+	"MAKE_VOTER\x10\a2\xf0\x05\n" +
 	"\aCluster\x12A\n" +
-	"\x06Change\x12\x1a.holdfast.v1.ChangeRequest\x1a\x1b.holdfast.v1.ChangeResponse\x12A\n" +
+	"\x06Change\x12\x1a.holdfast.v1.ChangeRequest\x1a\x1b.holdfast.v1.ChangeResponse\x12>\n" +
+	"\x05Roles\x12\x19.holdfast.v1.RolesRequest\x1a\x1a.holdfast.v1.RolesResponse\x12A\n" +
 	"\x06Repair\x12\x1a.holdfast.v1.RepairRequest\x1a\x1b.holdfast.v1.RepairResponse\x12>\n" +
 	"\x05Purge\x12\x19.holdfast.v1.PurgeRequest\x1a\x1a.holdfast.v1.PurgeResponse\x12C\n" +
 	"\x06Backup\x12\x1a.holdfast.v1.BackupRequest\x1a\x1b.holdfast.v1.BackupResponse0\x01\x12V\n" +
@@ -1602,7 +1719,7 @@ func file_internal_holdfastpb_cluster_proto_rawDescGZIP() []byte {
 }
 
 var file_internal_holdfastpb_cluster_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_internal_holdfastpb_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
+var file_internal_holdfastpb_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
 var file_internal_holdfastpb_cluster_proto_goTypes = []any{
 	(Operation)(0),                      // 0: holdfast.v1.Operation
 	(*ResponseHeader)(nil),              // 1: holdfast.v1.ResponseHeader
@@ -1610,61 +1727,67 @@ var file_internal_holdfastpb_cluster_proto_goTypes = []any{
 	(*Step)(nil),                        // 3: holdfast.v1.Step
 	(*ChangeResponse)(nil),              // 4: holdfast.v1.ChangeResponse
 	(*Member)(nil),                      // 5: holdfast.v1.Member
-	(*RepairRequest)(nil),               // 6: holdfast.v1.RepairRequest
-	(*RepairResponse)(nil),              // 7: holdfast.v1.RepairResponse
-	(*PurgeRequest)(nil),                // 8: holdfast.v1.PurgeRequest
-	(*PurgeResponse)(nil),               // 9: holdfast.v1.PurgeResponse
-	(*BackupRequest)(nil),               // 10: holdfast.v1.BackupRequest
-	(*BackupResponse)(nil),              // 11: holdfast.v1.BackupResponse
-	(*ConfirmBackupRequest)(nil),        // 12: holdfast.v1.ConfirmBackupRequest
-	(*ConfirmBackupResponse)(nil),       // 13: holdfast.v1.ConfirmBackupResponse
-	(*AuditRequest)(nil),                // 14: holdfast.v1.AuditRequest
-	(*AuditResponse)(nil),               // 15: holdfast.v1.AuditResponse
-	(*AuditMark)(nil),                   // 16: holdfast.v1.AuditMark
-	(*HashRequest)(nil),                 // 17: holdfast.v1.HashRequest
-	(*HashResponse)(nil),                // 18: holdfast.v1.HashResponse
-	(*MachineVersionRequest)(nil),       // 19: holdfast.v1.MachineVersionRequest
-	(*MachineVersionResponse)(nil),      // 20: holdfast.v1.MachineVersionResponse
-	(*MemberVersion)(nil),               // 21: holdfast.v1.MemberVersion
-	(*RaiseMachineVersionRequest)(nil),  // 22: holdfast.v1.RaiseMachineVersionRequest
-	(*RaiseMachineVersionResponse)(nil), // 23: holdfast.v1.RaiseMachineVersionResponse
+	(*RolesRequest)(nil),                // 6: holdfast.v1.RolesRequest
+	(*RolesResponse)(nil),               // 7: holdfast.v1.RolesResponse
+	(*RepairRequest)(nil),               // 8: holdfast.v1.RepairRequest
+	(*RepairResponse)(nil),              // 9: holdfast.v1.RepairResponse
+	(*PurgeRequest)(nil),                // 10: holdfast.v1.PurgeRequest
+	(*PurgeResponse)(nil),               // 11: holdfast.v1.PurgeResponse
+	(*BackupRequest)(nil),               // 12: holdfast.v1.BackupRequest
+	(*BackupResponse)(nil),              // 13: holdfast.v1.BackupResponse
+	(*ConfirmBackupRequest)(nil),        // 14: holdfast.v1.ConfirmBackupRequest
+	(*ConfirmBackupResponse)(nil),       // 15: holdfast.v1.ConfirmBackupResponse
+	(*AuditRequest)(nil),                // 16: holdfast.v1.AuditRequest
+	(*AuditResponse)(nil),               // 17: holdfast.v1.AuditResponse
+	(*AuditMark)(nil),                   // 18: holdfast.v1.AuditMark
+	(*HashRequest)(nil),                 // 19: holdfast.v1.HashRequest
+	(*HashResponse)(nil),                // 20: holdfast.v1.HashResponse
+	(*MachineVersionRequest)(nil),       // 21: holdfast.v1.MachineVersionRequest
+	(*MachineVersionResponse)(nil),      // 22: holdfast.v1.MachineVersionResponse
+	(*MemberVersion)(nil),               // 23: holdfast.v1.MemberVersion
+	(*RaiseMachineVersionRequest)(nil),  // 24: holdfast.v1.RaiseMachineVersionRequest
+	(*RaiseMachineVersionResponse)(nil), // 25: holdfast.v1.RaiseMachineVersionResponse
 }
 var file_internal_holdfastpb_cluster_proto_depIdxs = []int32{
 	3,  // 0: holdfast.v1.ChangeRequest.steps:type_name -> holdfast.v1.Step
 	0,  // 1: holdfast.v1.Step.operation:type_name -> holdfast.v1.Operation
 	1,  // 2: holdfast.v1.ChangeResponse.header:type_name -> holdfast.v1.ResponseHeader
 	5,  // 3: holdfast.v1.ChangeResponse.members:type_name -> holdfast.v1.Member
-	1,  // 4: holdfast.v1.RepairResponse.header:type_name -> holdfast.v1.ResponseHeader
-	1,  // 5: holdfast.v1.PurgeResponse.header:type_name -> holdfast.v1.ResponseHeader
-	5,  // 6: holdfast.v1.PurgeResponse.members:type_name -> holdfast.v1.Member
-	16, // 7: holdfast.v1.AuditResponse.marks:type_name -> holdfast.v1.AuditMark
-	1,  // 8: holdfast.v1.HashResponse.header:type_name -> holdfast.v1.ResponseHeader
-	1,  // 9: holdfast.v1.MachineVersionResponse.header:type_name -> holdfast.v1.ResponseHeader
-	21, // 10: holdfast.v1.MachineVersionResponse.members:type_name -> holdfast.v1.MemberVersion
-	1,  // 11: holdfast.v1.RaiseMachineVersionResponse.header:type_name -> holdfast.v1.ResponseHeader
-	2,  // 12: holdfast.v1.Cluster.Change:input_type -> holdfast.v1.ChangeRequest
-	6,  // 13: holdfast.v1.Cluster.Repair:input_type -> holdfast.v1.RepairRequest
-	8,  // 14: holdfast.v1.Cluster.Purge:input_type -> holdfast.v1.PurgeRequest
-	10, // 15: holdfast.v1.Cluster.Backup:input_type -> holdfast.v1.BackupRequest
-	12, // 16: holdfast.v1.Cluster.ConfirmBackup:input_type -> holdfast.v1.ConfirmBackupRequest
-	14, // 17: holdfast.v1.Cluster.Audit:input_type -> holdfast.v1.AuditRequest
-	17, // 18: holdfast.v1.Cluster.Hash:input_type -> holdfast.v1.HashRequest
-	19, // 19: holdfast.v1.Cluster.MachineVersion:input_type -> holdfast.v1.MachineVersionRequest
-	22, // 20: holdfast.v1.Cluster.RaiseMachineVersion:input_type -> holdfast.v1.RaiseMachineVersionRequest
-	4,  // 21: holdfast.v1.Cluster.Change:output_type -> holdfast.v1.ChangeResponse
-	7,  // 22: holdfast.v1.Cluster.Repair:output_type -> holdfast.v1.RepairResponse
-	9,  // 23: holdfast.v1.Cluster.Purge:output_type -> holdfast.v1.PurgeResponse
-	11, // 24: holdfast.v1.Cluster.Backup:output_type -> holdfast.v1.BackupResponse
-	13, // 25: holdfast.v1.Cluster.ConfirmBackup:output_type -> holdfast.v1.ConfirmBackupResponse
-	15, // 26: holdfast.v1.Cluster.Audit:output_type -> holdfast.v1.AuditResponse
-	18, // 27: holdfast.v1.Cluster.Hash:output_type -> holdfast.v1.HashResponse
-	20, // 28: holdfast.v1.Cluster.MachineVersion:output_type -> holdfast.v1.MachineVersionResponse
-	23, // 29: holdfast.v1.Cluster.RaiseMachineVersion:output_type -> holdfast.v1.RaiseMachineVersionResponse
-	21, // [21:30] is the sub-list for method output_type
-	12, // [12:21] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	1,  // 4: holdfast.v1.RolesResponse.header:type_name -> holdfast.v1.ResponseHeader
+	5,  // 5: holdfast.v1.RolesResponse.members:type_name -> holdfast.v1.Member
+	1,  // 6: holdfast.v1.RepairResponse.header:type_name -> holdfast.v1.ResponseHeader
+	1,  // 7: holdfast.v1.PurgeResponse.header:type_name -> holdfast.v1.ResponseHeader
+	5,  // 8: holdfast.v1.PurgeResponse.members:type_name -> holdfast.v1.Member
+	18, // 9: holdfast.v1.AuditResponse.marks:type_name -> holdfast.v1.AuditMark
+	1,  // 10: holdfast.v1.HashResponse.header:type_name -> holdfast.v1.ResponseHeader
+	1,  // 11: holdfast.v1.MachineVersionResponse.header:type_name -> holdfast.v1.ResponseHeader
+	23, // 12: holdfast.v1.MachineVersionResponse.members:type_name -> holdfast.v1.MemberVersion
+	1,  // 13: holdfast.v1.RaiseMachineVersionResponse.header:type_name -> holdfast.v1.ResponseHeader
+	2,  // 14: holdfast.v1.Cluster.Change:input_type -> holdfast.v1.ChangeRequest
+	6,  // 15: holdfast.v1.Cluster.Roles:input_type -> holdfast.v1.RolesRequest
+	8,  // 16: holdfast.v1.Cluster.Repair:input_type -> holdfast.v1.RepairRequest
+	10, // 17: holdfast.v1.Cluster.Purge:input_type -> holdfast.v1.PurgeRequest
+	12, // 18: holdfast.v1.Cluster.Backup:input_type -> holdfast.v1.BackupRequest
+	14, // 19: holdfast.v1.Cluster.ConfirmBackup:input_type -> holdfast.v1.ConfirmBackupRequest
+	16, // 20: holdfast.v1.Cluster.Audit:input_type -> holdfast.v1.AuditRequest
+	19, // 21: holdfast.v1.Cluster.Hash:input_type -> holdfast.v1.HashRequest
+	21, // 22: holdfast.v1.Cluster.MachineVersion:input_type -> holdfast.v1.MachineVersionRequest
+	24, // 23: holdfast.v1.Cluster.RaiseMachineVersion:input_type -> holdfast.v1.RaiseMachineVersionRequest
+	4,  // 24: holdfast.v1.Cluster.Change:output_type -> holdfast.v1.ChangeResponse
+	7,  // 25: holdfast.v1.Cluster.Roles:output_type -> holdfast.v1.RolesResponse
+	9,  // 26: holdfast.v1.Cluster.Repair:output_type -> holdfast.v1.RepairResponse
+	11, // 27: holdfast.v1.Cluster.Purge:output_type -> holdfast.v1.PurgeResponse
+	13, // 28: holdfast.v1.Cluster.Backup:output_type -> holdfast.v1.BackupResponse
+	15, // 29: holdfast.v1.Cluster.ConfirmBackup:output_type -> holdfast.v1.ConfirmBackupResponse
+	17, // 30: holdfast.v1.Cluster.Audit:output_type -> holdfast.v1.AuditResponse
+	20, // 31: holdfast.v1.Cluster.Hash:output_type -> holdfast.v1.HashResponse
+	22, // 32: holdfast.v1.Cluster.MachineVersion:output_type -> holdfast.v1.MachineVersionResponse
+	25, // 33: holdfast.v1.Cluster.RaiseMachineVersion:output_type -> holdfast.v1.RaiseMachineVersionResponse
+	24, // [24:34] is the sub-list for method output_type
+	14, // [14:24] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_internal_holdfastpb_cluster_proto_init() }
@@ -1678,7 +1801,7 @@ func file_internal_holdfastpb_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_internal_holdfastpb_cluster_proto_rawDesc), len(file_internal_holdfastpb_cluster_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   23,
+			NumMessages:   25,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

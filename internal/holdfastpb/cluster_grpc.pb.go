@@ -22,6 +22,7 @@ const _ = grpc.SupportPackageIsVersion9
 
 const (
 	Cluster_Change_FullMethodName              = "/holdfast.v1.Cluster/Change"
+	Cluster_Roles_FullMethodName               = "/holdfast.v1.Cluster/Roles"
 	Cluster_Repair_FullMethodName              = "/holdfast.v1.Cluster/Repair"
 	Cluster_Purge_FullMethodName               = "/holdfast.v1.Cluster/Purge"
 	Cluster_Backup_FullMethodName              = "/holdfast.v1.Cluster/Backup"
@@ -39,6 +40,8 @@ type ClusterClient interface {
 	// Change changes the membership in several steps at once: all of them happen, or none, and at no moment may one majority
 	// decide without the other (Raft thesis, section 4.3). It is for root only.
 	Change(ctx context.Context, in *ChangeRequest, opts ...grpc.CallOption) (*ChangeResponse, error)
+	// Roles returns the members with their roles, after a linearizable read.
+	Roles(ctx context.Context, in *RolesRequest, opts ...grpc.CallOption) (*RolesResponse, error)
 	// Repair replaces the state of a quarantined member with that of the others. It is for root only.
 	Repair(ctx context.Context, in *RepairRequest, opts ...grpc.CallOption) (*RepairResponse, error)
 	// Purge removes the values of compacted versions from the files of the member that is asked. It is for root only.
@@ -70,6 +73,16 @@ func (c *clusterClient) Change(ctx context.Context, in *ChangeRequest, opts ...g
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ChangeResponse)
 	err := c.cc.Invoke(ctx, Cluster_Change_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *clusterClient) Roles(ctx context.Context, in *RolesRequest, opts ...grpc.CallOption) (*RolesResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RolesResponse)
+	err := c.cc.Invoke(ctx, Cluster_Roles_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -181,6 +194,8 @@ type ClusterServer interface {
 	// Change changes the membership in several steps at once: all of them happen, or none, and at no moment may one majority
 	// decide without the other (Raft thesis, section 4.3). It is for root only.
 	Change(context.Context, *ChangeRequest) (*ChangeResponse, error)
+	// Roles returns the members with their roles, after a linearizable read.
+	Roles(context.Context, *RolesRequest) (*RolesResponse, error)
 	// Repair replaces the state of a quarantined member with that of the others. It is for root only.
 	Repair(context.Context, *RepairRequest) (*RepairResponse, error)
 	// Purge removes the values of compacted versions from the files of the member that is asked. It is for root only.
@@ -210,6 +225,9 @@ type UnimplementedClusterServer struct{}
 
 func (UnimplementedClusterServer) Change(context.Context, *ChangeRequest) (*ChangeResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method Change not implemented")
+}
+func (UnimplementedClusterServer) Roles(context.Context, *RolesRequest) (*RolesResponse, error) {
+	return nil, status.Errorf(codes.Unimplemented, "method Roles not implemented")
 }
 func (UnimplementedClusterServer) Repair(context.Context, *RepairRequest) (*RepairResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method Repair not implemented")
@@ -270,6 +288,24 @@ func _Cluster_Change_Handler(srv interface{}, ctx context.Context, dec func(inte
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(ClusterServer).Change(ctx, req.(*ChangeRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Cluster_Roles_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RolesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServer).Roles(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Cluster_Roles_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServer).Roles(ctx, req.(*RolesRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -414,6 +450,10 @@ var Cluster_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Change",
 			Handler:    _Cluster_Change_Handler,
+		},
+		{
+			MethodName: "Roles",
+			Handler:    _Cluster_Roles_Handler,
 		},
 		{
 			MethodName: "Repair",

@@ -542,6 +542,8 @@ type MemberDetails struct {
 	Peers                 []string               `protobuf:"bytes,20,rep,name=peers,proto3" json:"peers,omitempty"`                                         // the peer URLs of its --peers or --peers-file, sorted
 	PeersError            string                 `protobuf:"bytes,21,opt,name=peers_error,json=peersError,proto3" json:"peers_error,omitempty"`             // why its file cannot be used; peers is then the last good list
 	RemovedFolders        []string               `protobuf:"bytes,22,rep,name=removed_folders,json=removedFolders,proto3" json:"removed_folders,omitempty"` // in its data directory, with the files of removed members
+	MarkedPeers           []string               `protobuf:"bytes,23,rep,name=marked_peers,json=markedPeers,proto3" json:"marked_peers,omitempty"`          // those of peers that are marked as observers
+	Recoveries            uint32                 `protobuf:"varint,24,opt,name=recoveries,proto3" json:"recoveries,omitempty"`                              // how often "holdfast recover" has replaced the history that it has
 	BackupTimes           []int64                `protobuf:"varint,40,rep,packed,name=backup_times,json=backupTimes,proto3" json:"backup_times,omitempty"`  // of the last backups that were confirmed to it, in seconds since 1970
 	unknownFields         protoimpl.UnknownFields
 	sizeCache             protoimpl.SizeCache
@@ -638,6 +640,20 @@ func (x *MemberDetails) GetRemovedFolders() []string {
 		return x.RemovedFolders
 	}
 	return nil
+}
+
+func (x *MemberDetails) GetMarkedPeers() []string {
+	if x != nil {
+		return x.MarkedPeers
+	}
+	return nil
+}
+
+func (x *MemberDetails) GetRecoveries() uint32 {
+	if x != nil {
+		return x.Recoveries
+	}
+	return 0
 }
 
 func (x *MemberDetails) GetBackupTimes() []int64 {
@@ -1040,7 +1056,7 @@ const file_internal_holdfastpb_overview_proto_rawDesc = "" +
 	"\ametrics\x18\x06 \x01(\tR\ametrics\x12\x18\n" +
 	"\aunready\x18\a \x03(\tR\aunready\x12\x18\n" +
 	"\arelease\x18\b \x01(\tR\arelease\x124\n" +
-	"\adetails\x18\t \x01(\v2\x1a.holdfast.v1.MemberDetailsR\adetails\"\x95\x03\n" +
+	"\adetails\x18\t \x01(\v2\x1a.holdfast.v1.MemberDetailsR\adetails\"\xd8\x03\n" +
 	"\rMemberDetails\x12\x1d\n" +
 	"\n" +
 	"last_index\x18\x01 \x01(\x04R\tlastIndex\x12\x1b\n" +
@@ -1054,6 +1070,10 @@ const file_internal_holdfastpb_overview_proto_rawDesc = "" +
 	"\vpeers_error\x18\x15 \x01(\tR\n" +
 	"peersError\x12'\n" +
 	"\x0fremoved_folders\x18\x16 \x03(\tR\x0eremovedFolders\x12!\n" +
+	"\fmarked_peers\x18\x17 \x03(\tR\vmarkedPeers\x12\x1e\n" +
+	"\n" +
+	"recoveries\x18\x18 \x01(\rR\n" +
+	"recoveries\x12!\n" +
 	"\fbackup_times\x18( \x03(\x03R\vbackupTimes\"\\\n" +
 	"\x11MemberCertificate\x12\x12\n" +
 	"\x04peer\x18\x01 \x01(\bR\x04peer\x12\x1b\n" +

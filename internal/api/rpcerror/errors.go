@@ -108,6 +108,8 @@ func Status(err error) error {
 		return status.FromContextError(context.DeadlineExceeded).Err()
 	case errors.Is(err, store.ErrReplaced):
 		return status.Error(codes.Unavailable, err.Error())
+	case errors.Is(err, member.ErrObserver):
+		return status.Error(codes.FailedPrecondition, err.Error())
 	case errors.Is(err, mvcc.ErrAnswerTooLarge):
 		return status.Error(codes.ResourceExhausted, err.Error())
 	}

@@ -17,6 +17,7 @@ import (
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/auth"
 	"holdfast/internal/state/command"
+	"holdfast/internal/state/member"
 )
 
 // clusterServer serves the Cluster service. Its response headers have no revision, as in etcd.
@@ -27,17 +28,9 @@ type clusterServer struct {
 
 // MemberList lists the members.
 func (c *clusterServer) MemberList(ctx context.Context, r *pb.MemberListRequest) (*pb.MemberListResponse, error) {
-	if r.Linearizable {
-		if err := c.s.refuseRead(ctx); err != nil {
-			return nil, err
-		}
-	}
-	members, err := c.s.node.Members(ctx, r.Linearizable)
-	if err == nil {
-		_, err = c.s.Access.IdentifyFor(ctx, access.AnyUser) // the read may have brought newer users
-	}
+	members, err := c.s.readMembers(ctx, r.Linearizable)
 	if err != nil {
-		return nil, c.s.readFailed(err)
+		return nil, err
 	}
 	response := &pb.MemberListResponse{Header: c.header()}
 	for _, m := range members {
@@ -50,6 +43,23 @@ func (c *clusterServer) MemberList(ctx context.Context, r *pb.MemberListRequest)
 		})
 	}
 	return response, nil
+}
+
+// readMembers returns the members for a client. The error is a gRPC status.
+func (s *Server) readMembers(ctx context.Context, linearizable bool) ([]member.Member, error) {
+	if linearizable {
+		if err := s.refuseRead(ctx); err != nil {
+			return nil, err
+		}
+	}
+	members, err := s.node.Members(ctx, linearizable)
+	if err == nil {
+		_, err = s.Access.IdentifyFor(ctx, access.AnyUser) // the read may have brought newer users
+	}
+	if err != nil {
+		return nil, s.readFailed(err)
+	}
+	return members, nil
 }
 
 // MemberAdd adds a member. This server chooses the member's ID before it proposes the change.

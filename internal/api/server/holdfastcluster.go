@@ -2,14 +2,18 @@ package server
 
 import (
 	"context"
+	"slices"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
+	"holdfast/internal/state/machine"
+	"holdfast/internal/state/member"
 )
 
 // holdfastClusterServer serves the service holdfast.v1.Cluster, which etcd does not have.
@@ -43,7 +47,7 @@ func (c *holdfastClusterServer) Change(ctx context.Context, r *holdfastpb.Change
 		}
 		next := command.MemberStep{Op: command.MemberOp(step.Operation), ID: ident.MemberID(step.Id)}
 		switch {
-		case next.Op == command.AddVoter || next.Op == command.AddLearner:
+		case next.Op.Adds():
 			var err error
 			if next.PeerURLs, err = peerURLs(step.PeerUrls); err != nil {
 				return nil, err
@@ -57,6 +61,11 @@ func (c *holdfastClusterServer) Change(ctx context.Context, r *holdfastpb.Change
 	if err := change.Check(); err != nil {
 		return nil, status.Error(codes.InvalidArgument, err.Error())
 	}
+	if change.UsesRoles() && c.s.o.RequireVersion != nil {
+		if err := c.s.o.RequireVersion(ctx, machine.RolesVersion); err != nil {
+			return nil, rpcerror.Status(err)
+		}
+	}
 	body, err := c.s.changeMembers(ctx, change)
 	if err != nil {
 		return nil, err
@@ -66,8 +75,34 @@ func (c *holdfastClusterServer) Change(ctx context.Context, r *holdfastpb.Change
 	if err := proto.Unmarshal(body, response); err != nil {
 		return nil, err
 	}
+	members, _ := c.s.node.Members(ctx, false) // only a linearizable list can fail
+	for _, m := range response.Members {
+		isObserver := func(one member.Member) bool { return uint64(one.ID) == m.Id && one.Observer }
+		m.IsObserver = m.IsLearner && slices.ContainsFunc(members, isObserver)
+	}
 	response.Header = c.s.holdfastHeader(0)
 	return response, nil
+}
+
+// Roles serves Cluster.Roles.
+func (c *holdfastClusterServer) Roles(
+	ctx context.Context, _ *holdfastpb.RolesRequest,
+) (*holdfastpb.RolesResponse, error) {
+	members, err := c.s.readMembers(ctx, true)
+	if err != nil {
+		return nil, err
+	}
+	response := &holdfastpb.RolesResponse{Header: c.s.holdfastHeader(0)}
+	for _, m := range members {
+		response.Members = append(response.Members, MemberMessage(m))
+	}
+	return response, nil
+}
+
+// MemberMessage describes a member for the service holdfast.v1.
+func MemberMessage(m member.Member) *holdfastpb.Member {
+	return &holdfastpb.Member{Id: uint64(m.ID), Name: m.Name, PeerUrls: m.PeerURLs, ClientUrls: m.ClientURLs,
+		IsLearner: m.Learner, IsObserver: m.Observer}
 }
 
 // holdfastHeader returns the header of a response of this service.

@@ -43,7 +43,7 @@ func (m *maintenanceServer) Status(context.Context, *pb.StatusRequest) (*pb.Stat
 		RaftIndex:        uint64(state.Index),
 		RaftTerm:         uint64(state.Term),
 		RaftAppliedIndex: uint64(state.Applied),
-		IsLearner:        state.Learner,
+		IsLearner:        state.Learner || state.Observer,
 		StorageVersion:   StorageVersion,
 		DbSizeQuota:      m.s.o.QuotaBytes,
 		DowngradeInfo:    m.downgradeInfo(),

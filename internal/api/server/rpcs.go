@@ -137,6 +137,7 @@ func (s *Server) registerServices() {
 	})
 	s.register(&holdfastpb.Cluster_ServiceDesc, &holdfastClusterServer{s: s}, rules{
 		"Change":              {policy: access.Admin, audited: true, about: "the membership change"},
+		"Roles":               {policy: access.AnyUser, about: "the request for the roles"},
 		"Repair":              {policy: access.Admin, learner: true},
 		"Purge":               {policy: access.Admin, learner: true, state: true},
 		"Backup":              {policy: access.Admin, state: true, about: "the request for a backup"},

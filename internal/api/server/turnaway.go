@@ -106,7 +106,7 @@ func (s *Server) needsMajority(m *method, request []byte) bool {
 	case "etcdserverpb.Maintenance":
 		return name == "Alarm"
 	case "holdfast.v1.Cluster":
-		return name == "Change" || name == "RaiseMachineVersion"
+		return name == "Change" || name == "Roles" || name == "RaiseMachineVersion"
 	case "etcdserverpb.Watch", "etcdserverpb.Lease", "etcdserverpb.Auth", "v3lockpb.Lock", "v3electionpb.Election":
 		return true
 	}

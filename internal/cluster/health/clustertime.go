@@ -25,14 +25,16 @@ func (m *Monitor) SettledTime(from ident.MemberID, term ident.Term) uint64 {
 
 // PeersInheritTime reports whether every peer runs a release that, as the next leader, continues from SettledTime.
 func (m *Monitor) PeersInheritTime() bool {
-	return !slices.ContainsFunc(m.peers, func(p *peer) bool { return p.report.settled == nil })
+	return !slices.ContainsFunc(m.peers, func(p *peer) bool { return !p.Observer && p.report.settled == nil })
 }
 
 // SharesTime reports whether this member's reports give all peers the cluster time as exactly as entries would. They do
 // not if a peer runs an older release, or is away and may serve clients before the next report reaches it.
+// An observer that is away must not cost the voters syncs, so it does not count.
 func (m *Monitor) SharesTime() bool {
 	return !slices.ContainsFunc(m.peers, func(p *peer) bool {
 		older := p.report.extension == extension{}
-		return older || m.tick > 5*reportInterval/4 || !m.reportedWithin(p, 3*reportInterval) || !p.report.Accepts
+		away := !m.reportedWithin(p, 3*reportInterval) || !p.report.Accepts
+		return m.tick > 5*reportInterval/4 || !p.Observer && (older || away)
 	})
 }

@@ -103,7 +103,9 @@ func (m *Monitor) updatePeers(passed time.Duration) {
 	}
 	m.patience = m.ownPatience
 	for _, p := range m.peers {
-		m.patience = max(m.patience, p.report.Patience)
+		if !p.Observer {
+			m.patience = max(m.patience, p.report.Patience)
+		}
 	}
 	for _, p := range m.peers {
 		p.data.observe(passed, p.report.sentTo(m.self) > p.Arrived, p.Arrived)

@@ -12,6 +12,7 @@ import (
 // Facts are what a member knows about itself at one moment.
 type Facts struct {
 	Voter     bool
+	Observer  bool
 	Starting  bool // it does not serve clients yet
 	Untrusted bool // its state may be wrong, so it may have stopped applying on purpose
 	Full      bool // its disk is down to the reserve
@@ -36,6 +37,7 @@ type Facts struct {
 type Peer struct {
 	ID        ident.MemberID
 	Voter     bool
+	Observer  bool
 	Reports   bool // its release sends reports
 	Connected bool // as the transport sees it, which takes seconds; it counts only for a peer without reports
 
@@ -63,7 +65,8 @@ type Monitor struct {
 	tick time.Duration
 	// patience is how long the member waits before it suspects a fault: the election timeout, but at least a second.
 	// Healthy disks and schedulers pause for less than that, and a client needs as long to connect again.
-	// Members with different timeouts all use the longest, so that they agree on when a link is lost.
+	// Members with different timeouts all use the longest, so that they agree on when a link is lost. That of an
+	// observer counts only for itself.
 	patience, ownPatience time.Duration
 
 	// now is the time for which the process has run (H2). All other times are on this clock, except those of pauses.
@@ -78,6 +81,7 @@ type Monitor struct {
 	steps              stall           // of the applier, where Facts.Steps count as progress
 	pauses             []time.Duration // the ends of the last pauses of the loop, in the caller's time
 
+	lag   lag
 	state State
 	found Fault // at the last Update, without hysteresis
 
@@ -141,6 +145,9 @@ func (m *Monitor) Receive(from ident.MemberID, payload []byte) error {
 	if r.Applied >= p.goal {
 		p.goal, p.caughtUpAt = m.facts.Applied, m.now
 	}
+	if r.Leader == from {
+		m.lag.aim(r.Applied, m.updated)
+	}
 	return nil
 }
 
@@ -172,6 +179,7 @@ func (m *Monitor) Update(now time.Duration, f Facts) State {
 	m.steps.observe(passed, m.applier.pending, uint64(f.Applied)+f.Steps)
 	m.loop.observe(passed, true, uint64(f.Ticked))
 	m.updatePeers(passed)
+	m.lag.observe(f, now)
 
 	m.state = m.decide()
 	return m.state

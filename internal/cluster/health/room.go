@@ -9,18 +9,17 @@ import (
 // short silence, because the alarm that would follow fails the writes of all clients. If only this member has lost its link to
 // the peer, the last report still counts: a peer that fills up meanwhile raises the alarm itself.
 func (m *Monitor) hasRoom(p *peer) bool {
-	keepsUp := func(p *peer) bool { return p.report.Accepts && m.now-p.caughtUpAt < 2*m.patience }
-	hears := func(other *peer) bool { return keepsUp(other) && other.report.linkTo(p.ID).Silence < m.patience }
-	return p != nil && p.report.Ample && (keepsUp(p) || m.lost(p) && m.voters(hears) > 0)
+	hears := func(other *peer) bool { return m.keepsUp(other) && other.report.linkTo(p.ID).Silence < m.patience }
+	return p != nil && p.report.Ample && (m.keepsUp(p) || m.lost(p) && m.voters(hears) > 0)
 }
 
 // roomElsewhere reports whether a majority can go on writing without this member.
-func (m *Monitor) roomElsewhere() bool { return m.voters(m.hasRoom) >= m.quorum() }
+func (m *Monitor) roomElsewhere() bool { return m.facts.Observer || m.voters(m.hasRoom) >= m.quorum() }
 
 // Dispensable reports whether this member, if its disk is full, should stop taking entries instead of raising the alarm
 // NOSPACE. After a start or a fault of its links, it first waits for the reports of the others.
 func (m *Monitor) Dispensable() bool {
-	return m.quorum() <= m.voters(func(p *peer) bool {
+	return m.facts.Observer || m.quorum() <= m.voters(func(p *peer) bool {
 		known := m.reportedWithin(p, m.patience) || p.Connected && !p.Reports
 		return m.hasRoom(p) || m.now < m.unsureUntil && (!known || p.report.Ample)
 	})

@@ -31,7 +31,8 @@ func (t Tasks) promoteReady(ctx context.Context, only func(member.Member) bool) 
 		return // the member is stopping
 	}
 	for _, m := range members {
-		if !m.Learner || m.Name == "" || only != nil && !only(m) { // a member has no name until it has started
+		waits := m.Learner && !m.Observer && m.Name != "" // a member has no name until it has started
+		if !waits || only != nil && !only(m) {
 			continue
 		}
 		_, err := t.Node.ChangeMembers(ctx, command.MemberChange{Steps: []command.MemberStep{{Op: command.PromoteMember, ID: m.ID}}})

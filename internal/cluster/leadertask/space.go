@@ -44,6 +44,8 @@ func (r *SpaceAlarm) AlarmDue() (command.Command, bool) {
 	raised := slices.Contains(n.Alarms(), own)
 	diskFull, overQuota := n.Space.Lacks()
 	switch belowQuota := !n.Space.NearQuota(); {
+	case n.Status().Observer: // it may have raised the alarm as a voter
+		return alarm(command.AlarmClear, own), raised
 	case (diskFull || overQuota) && n.Trust.Level() >= node.Wrong:
 		// The log of this member grows until it is repaired. The others have space, so that is no
 		// reason for them to refuse writes.

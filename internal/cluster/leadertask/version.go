@@ -151,7 +151,7 @@ func (v *Versions) Status() node.VersionStatus {
 	n := v.c.Node
 	status := node.VersionStatus{Current: v.current()}
 	for _, m := range n.Replica.Machine().Members() {
-		one := node.MemberVersion{ID: m.ID, Name: m.Name}
+		one := node.MemberVersion{ID: m.ID, Name: m.Name, Observer: m.Observer}
 		if m.ID == n.Identity.Member {
 			one.Latest = v.c.Latest
 		} else if _, connected := n.Transport.Active(m.ID); connected {

@@ -63,7 +63,15 @@ func (s *Space) allow(c *command.Command) error {
 }
 
 func (s *Space) take(w admission.Write, connection uint64, offer admission.Offer) bool {
-	members := max(1, len(s.node.Replica.Machine().Members()))
+	// Observers must not shrink the share of a voter. They take smaller shares themselves, and the leader checks the
+	// disk's room again for their writes.
+	members, observer := 0, s.node.Status().Observer
+	for _, m := range s.node.Replica.Machine().Members() {
+		if observer || !m.Observer {
+			members++
+		}
+	}
+	members = max(1, members)
 	s.small.mu.Lock()
 	defer s.small.mu.Unlock()
 	return s.small.mu.allowance.Take(w, connection, offer, members, s.node.now())
@@ -116,8 +124,8 @@ func (s *Space) ownOffer() admission.Offer {
 // cannotGrow reports whether the member cannot create the files that further writes would need.
 func (s *Space) cannotGrow() bool { return s.spareError.Load() != nil || s.noInodes.Load() }
 
-// clusterOffer returns the tightest offer of all members. It is open if every NOSPACE alarm permits small writes. An
-// alarm of an unknown member or of an older release does not.
+// clusterOffer returns the tightest offer of this member and all others except observers. It is open if every NOSPACE
+// alarm permits small writes. An alarm of an unknown member or of an older release does not.
 func (s *Space) clusterOffer() admission.Offer {
 	n, own := s.node, s.ownOffer()
 	offer := own
@@ -125,7 +133,7 @@ func (s *Space) clusterOffer() admission.Offer {
 	n.monitor.mu.Lock()
 	defer n.monitor.mu.Unlock()
 	for _, m := range n.Replica.Machine().Members() {
-		if other, current := n.monitor.mu.health.OfferOf(m.ID); current {
+		if other, current := n.monitor.mu.health.OfferOf(m.ID); current && !m.Observer {
 			offer.Tighten(other)
 		}
 	}

@@ -71,6 +71,13 @@ func (p *Peers) FaultOf(id ident.MemberID) health.Fault {
 	return m.mu.health.FaultOf(id)
 }
 
+// keepsUp is health.Monitor.KeepsUp.
+func (m *monitor) keepsUp(id ident.MemberID) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.mu.health.KeepsUp(id)
+}
+
 // Linked is health.Monitor.Linked.
 func (p *Peers) Linked() bool {
 	m := &p.node.monitor
@@ -149,14 +156,14 @@ func (m *monitor) facts() health.Facts {
 	}
 	for _, member := range n.Replica.Machine().Members() {
 		if member.ID == n.Identity.Member {
-			f.Voter = !member.Learner
+			f.Voter, f.Observer = !member.Learner, member.Observer
 			continue
 		}
 		hello, _ := n.Transport.Hello(member.ID)
 		_, connected := n.Transport.Active(member.ID)
 		sent, arrived := n.Transport.DataBytes(member.ID)
-		f.Peers = append(f.Peers, health.Peer{ID: member.ID, Voter: !member.Learner, Reports: hello.Reports, Connected: connected,
-			Sent: sent, Arrived: arrived})
+		f.Peers = append(f.Peers, health.Peer{ID: member.ID, Voter: !member.Learner, Observer: member.Observer,
+			Reports: hello.Reports, Connected: connected, Sent: sent, Arrived: arrived})
 	}
 	return f
 }
@@ -217,8 +224,16 @@ func (m *monitor) reportMetrics(r metric.Report) {
 	}
 	r.Gauge("holdfast_health_turns_clients_away", "1 while this member wants its clients to use other members.", metric.Bool(state.TurnsAway))
 	m.mu.Lock()
-	lost := m.mu.health.Lost()
+	lost, lag := m.mu.health.Lost(), m.mu.health.Lag()
 	m.mu.Unlock()
+	observer := m.node.Status().Observer
+	r.Gauge("holdfast_is_observer", "Whether this member is an observer: 1 or 0.", metric.Bool(observer))
+	if !observer {
+		lag = 0
+	}
+	r.Gauge("holdfast_observer_lag_seconds",
+		"For how long this observer has not been known to have all that the leader has; 0 on other members.",
+		lag.Seconds())
 	for _, p := range m.facts().Peers {
 		r.Gauge("holdfast_peer_link_lost", "1 for a peer that this member does not hear, or that does not hear this member.",
 			metric.Bool(slices.Contains(lost, p.ID)), "To", p.ID.String())

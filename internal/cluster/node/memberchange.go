@@ -11,6 +11,7 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.uber.org/zap"
 
+	"holdfast/internal/cluster/replica"
 	"holdfast/internal/lib/event"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
@@ -109,7 +110,7 @@ type memberChanges struct {
 	// acknowledged entries up to there.
 	commitAtChange ident.Index
 	proposed       ident.Term // term in which a change was proposed that is not applied yet; 0 if there is none
-	handedOver     ident.Term // term in which the leader last tried to hand over because a change removes it
+	handedOver     ident.Term // term in which the leader last tried to hand over because a change takes its vote
 }
 
 type waitingChange struct {
@@ -178,6 +179,10 @@ func (l *loopState) proposeMemberChange(next waitingChange) (done bool, err erro
 		l.rejectMemberChange(rejectError, command.ErrMemberChange.Error())
 		return true, nil
 	}
+	if version := l.node.Applied().MachineVersion; change.UsesRoles() && version < machine.RolesVersion {
+		l.rejectMemberChange(rejectError, NeedsVersion(machine.RolesVersion, version).Error())
+		return true, nil
+	}
 	m, a := l.node.Replica.Machine(), l.activity(l.strictReconfig(&next.command))
 	if next.command.AuthRevision == command.ByLeader {
 		a.MaxLearners = math.MaxInt
@@ -194,13 +199,18 @@ func (l *loopState) proposeMemberChange(next waitingChange) (done bool, err erro
 		l.rejectMemberChange(rejectError, err.Error())
 		return true, nil
 	}
-	if removes(change, l.node.Identity.Member) && l.memberChanges.handedOver != l.state.Term {
-		// If the change removes this leader, another member should make it, because this one would stop in the middle.
+	if takesVote(change, l.node.Identity.Member) && l.memberChanges.handedOver != l.state.Term {
+		// If this leader loses its vote, another member should make the change. This one would step down in the middle.
 		// If no other member takes over, the change comes back and this member makes it anyway.
 		l.memberChanges.handedOver = l.state.Term
-		if to, found := l.pickTransferee(func(id ident.MemberID) bool { return removes(change, id) }); found {
-			l.node.Logger.Info("transferring leadership before this member is removed", zap.Stringer("to", to))
-			l.transfer(to, event.Textf("%v was being removed", l.node.Identity.Member))
+		if to, found := l.pickTransferee(func(id ident.MemberID) bool { return takesVote(change, id) }); found {
+			message, cause := "transferring leadership before this member is removed", "%v was being removed"
+			if !removes(change, l.node.Identity.Member) {
+				message = "transferring leadership before this member becomes an observer"
+				cause = "%v was becoming an observer"
+			}
+			l.node.Logger.Info(message, zap.Stringer("to", to))
+			l.transfer(to, event.Textf(cause, l.node.Identity.Member))
 			l.rejectMemberChange(rejectRetry, "")
 			return true, l.dispatch()
 		}
@@ -224,6 +234,13 @@ func removes(change command.MemberChange, id ident.MemberID) bool {
 	return slices.ContainsFunc(change.Steps, func(s command.MemberStep) bool { return s.Op == command.RemoveMember && s.ID == id })
 }
 
+// takesVote reports whether a change removes a member or makes it an observer.
+func takesVote(change command.MemberChange, id ident.MemberID) bool {
+	return slices.ContainsFunc(change.Steps, func(s command.MemberStep) bool {
+		return s.ID == id && (s.Op == command.RemoveMember || s.Op == command.MakeObserver)
+	})
+}
+
 // activity returns which members are connected, healthy, in quarantine and how far their logs reach, so that
 // member.Check can refuse an unsafe change. With strict, a change must leave a connected majority.
 func (l *loopState) activity(strict bool) member.Activity {
@@ -233,6 +250,7 @@ func (l *loopState) activity(strict bool) member.Activity {
 	for _, f := range l.node.Replica.Followers(nil) {
 		since, ok := l.node.Transport.Active(f.ID)
 		a.Peers[f.ID] = member.Peer{Connected: ok, Match: f.Match, Quarantined: l.node.HasCorruptAlarm(f.ID),
+			KeepsUp: f.State == replica.Replicating && l.node.monitor.keepsUp(f.ID),
 			Healthy: ok && l.node.Clock.Wall().Sub(since) >= time.Duration(member.HealthInterval)}
 	}
 	return a
@@ -242,7 +260,7 @@ func (l *loopState) activity(strict bool) member.Activity {
 var forwardErrors = []error{
 	member.ErrIDNotFound, member.ErrIDRemoved, member.ErrIDExists, member.ErrPeerURLExists, member.ErrNotLearner,
 	member.ErrLearnerNotReady, member.ErrTooManyLearners, member.ErrNotEnoughStarted, member.ErrUnhealthy,
-	command.ErrMemberChange, ErrRequestTooLarge, ErrNoSpace,
+	member.ErrObserver, command.ErrMemberChange, ErrRequestTooLarge, ErrNoSpace,
 }
 
 // errorFromText returns the error with this text, so that callers can compare it.

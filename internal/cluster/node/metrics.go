@@ -100,7 +100,7 @@ func (m *metrics) status(old, s *Status) {
 	m.committed.Set(float64(s.Index))
 	m.hasLeader.Set(metric.Bool(s.Leader != 0))
 	m.isLeader.Set(metric.Bool(s.Leading))
-	m.isLearner.Set(metric.Bool(s.Learner))
+	m.isLearner.Set(metric.Bool(s.Learner || s.Observer))
 	if old != nil && s.Leader != 0 && old.Leader != s.Leader {
 		m.leaderChanges.Inc()
 	}

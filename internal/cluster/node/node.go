@@ -82,7 +82,8 @@ type Config struct {
 	Settings config.Config
 
 	Identity   ident.Identity
-	Boot       uint64 // identifies this run of the member; never reused
+	Lineage    ident.Lineage // of the data directory
+	Boot       uint64        // identifies this run of the member; never reused
 	Replica    *replica.Replica
 	Logger     *zap.Logger
 	Registerer prometheus.Registerer // for the metrics

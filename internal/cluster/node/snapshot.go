@@ -103,7 +103,7 @@ func (s *Snapshots) take(m *raftpb.Message, id uint64) (*outgoingSnapshot, error
 		return nil, fmt.Errorf("the state of this member is not sent to others: %w", ErrCorrupt)
 	case s.mu.sending[to] != nil:
 		return nil, fmt.Errorf("%w: one is already being sent to that member", ErrTooManyRequests)
-	case len(s.mu.sending) >= int(s.node.Settings.MaxSnapshotsSending):
+	case s.countedAgainst(to) >= int(s.node.Settings.MaxSnapshotsSending):
 		return nil, fmt.Errorf("%w: the limit of concurrent snapshots is reached", ErrTooManyRequests)
 	}
 	if id == 0 {
@@ -133,6 +133,18 @@ func (s *Snapshots) take(m *raftpb.Message, id uint64) (*outgoingSnapshot, error
 	s.node.Logger.Info("sending a snapshot", zap.Stringer("member", to), zap.Uint64("index", uint64(at.Index)),
 		zap.Uint64("term", uint64(at.Term)), zap.Int64("bytes", source.Size()))
 	return o, nil
+}
+
+// countedAgainst returns how many of the snapshots that are being sent count against one more to a member. Those to
+// observers count only against each other, because a voter must not wait for a slow one. The caller holds mu.
+func (s *Snapshots) countedAgainst(to ident.MemberID) (count int) {
+	m := s.node.Replica.Machine()
+	for id := range s.mu.sending {
+		if m.IsObserver(to) || !m.IsObserver(id) {
+			count++
+		}
+	}
+	return count
 }
 
 // inConfState reports whether a member belongs to a configuration.

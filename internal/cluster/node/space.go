@@ -182,9 +182,10 @@ func (s *Space) ResetQuotaExceeded() {
 	s.exceeded.Store(false)
 }
 
-// exceeds reports whether the live data and this many more bytes reach the quota.
+// exceeds reports whether the live data and this many more bytes reach the quota. An observer raises no alarm, so
+// it leaves that to the voters.
 func (s *Space) exceeds(bytes int64) bool {
-	return s.Quota > 0 && s.node.applied.Load().LiveBytes+bytes >= s.Quota
+	return s.Quota > 0 && s.node.applied.Load().LiveBytes+bytes >= s.Quota && !s.node.status.Load().Observer
 }
 
 // rejects reports whether a leader refuses a forwarded command because there is no space. The

@@ -21,7 +21,8 @@ type Status struct {
 	Term      ident.Term
 	Index     ident.Index // the last entry known to be committed
 	Applied   ident.Index
-	Learner   bool
+	Learner   bool // it has no vote and is no observer, so it serves few requests
+	Observer  bool
 	SoleVoter bool
 	Leading   bool
 	Failed    error // why the node failed, if it has
@@ -45,14 +46,23 @@ func (n *Node) Status() Status {
 // the election timeout. So clients that require a leader are not refused while the other members are asked.
 func shownLeader(r replica.State) ident.MemberID { return cmp.Or(r.Leader, r.Suspected) }
 
+// servesAll reports whether a member that raft calls a learner is an observer. raft adopts a change before the machine
+// does. Only an observer is ever made of a voter, so it counts as one meanwhile, and its clients see no error.
+func servesAll(n *Node) bool {
+	self, found := n.Replica.Machine().Member(n.Identity.Member)
+	return found && (self.Observer || !self.Learner)
+}
+
 // publishStatus makes the loop's view of raft available to Status.
 func publishStatus(n *Node, r replica.State) {
 	old := n.status.Load()
+	observer := r.Learner && servesAll(n)
 	s := Status{
 		Leader:    shownLeader(r),
 		Term:      r.Term,
 		Index:     r.Commit,
-		Learner:   r.Learner,
+		Learner:   r.Learner && !observer,
+		Observer:  observer,
 		SoleVoter: r.SoleVoter,
 		Leading:   r.Role == raft.StateLeader,
 	}

@@ -18,17 +18,22 @@ type VersionStatus struct {
 
 // MemberVersion is what the build of one member supports.
 type MemberVersion struct {
-	ID      ident.MemberID
-	Name    string
-	Release string // empty for the member that reports
-	Latest  uint32 // its newest machine version; 0 if it is not connected
+	ID       ident.MemberID
+	Name     string
+	Observer bool
+	Release  string // empty for the member that reports
+	Latest   uint32 // its newest machine version; 0 if it is not connected
 }
 
 func (m MemberVersion) String() string {
-	if m.Name == "" {
-		return "member " + m.ID.String()
+	role := "member"
+	if m.Observer {
+		role = "observer"
 	}
-	return fmt.Sprintf("member %v (%q)", m.ID, m.Name)
+	if m.Name == "" {
+		return role + " " + m.ID.String()
+	}
+	return fmt.Sprintf("%s %v (%q)", role, m.ID, m.Name)
 }
 
 // Supported returns the newest version that all members support, or 0 if one is not connected.

@@ -12,6 +12,7 @@ import (
 
 	"holdfast/internal/config"
 	"holdfast/internal/lib/directory"
+	"holdfast/internal/state/member"
 )
 
 // SettleTime is how long a changed file must keep its items before they count. A file that is being written may have
@@ -76,10 +77,17 @@ func (s *Source) Peers() ([]config.Peer, error) {
 	return s.mu.current, nil
 }
 
-// URLs is a List.
-func (s *Source) URLs() ([]string, error) {
+// List is a List.
+func (s *Source) List() (member.List, error) {
 	peers, err := s.Peers()
-	return urlsOf(peers), err
+	marked := slices.DeleteFunc(slices.Clone(peers), func(p config.Peer) bool { return !p.Observer })
+	return member.List{URLs: urlsOf(peers), Marked: urlsOf(marked)}, err
+}
+
+// URLs returns the peer URLs of List.
+func (s *Source) URLs() ([]string, error) {
+	list, err := s.List()
+	return list.URLs, err
 }
 
 func urlsOf(peers []config.Peer) (urls []string) {

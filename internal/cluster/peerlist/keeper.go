@@ -16,6 +16,7 @@ import (
 	"holdfast/internal/cluster/survey"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
+	"holdfast/internal/state/machine"
 	"holdfast/internal/state/member"
 )
 
@@ -60,18 +61,22 @@ func NewKeeper(n *node.Node, list List, self string, removeAfter time.Duration, 
 // Lists reports whether the list has a member.
 func (k *Keeper) Lists(m member.Member) bool {
 	list, _ := k.list() // the last good list will do
-	return m.In(list)
+	return m.In(list.URLs)
 }
 
 var errNotLeading = errors.New("it is no longer the leader")
 
 // roll returns the members, the peer list and how long each disconnected member has been silent. due are the members
 // that have been both unlisted and silent for removeAfter. Only time in which this member leads counts as silence,
-// because otherwise it may be the one that is cut off.
-func (k *Keeper) roll() (r member.Roll, due []member.Member, err error) {
+// because otherwise it may be the one that is cut off. mark is a peer URL that counts as marked as an observer, or "".
+func (k *Keeper) roll(mark string) (r member.Roll, due []member.Member, err error) {
 	n := k.node
 	r = member.Roll{Leader: n.MemberID(), Members: n.Replica.Machine().Members(), MaxLearners: int(n.Settings.MaxLearners), Silent: map[ident.MemberID]time.Duration{}}
-	r.List, err = k.list()
+	list, err := k.list()
+	if mark != "" {
+		list.Marked = append(slices.Clip(list.Marked), mark)
+	}
+	r.List, r.Observers = list.URLs, list.Observers(n.Replica.Machine().AllMembers())
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	silent, unwanted, now := k.mu.silent, k.mu.unwanted, n.Clock.Now()
@@ -103,7 +108,7 @@ func (k *Keeper) roll() (r member.Roll, due []member.Member, err error) {
 // Run removes unlisted members, and corrects the peer URL of a cluster of one, until ctx ends.
 func (k *Keeper) Run(ctx context.Context) {
 	node.Every(ctx, k.node.Clock, interval, func() {
-		r, due, err := k.roll()
+		r, due, err := k.roll("")
 		switch {
 		case err != nil:
 		case len(due) > 0:
@@ -154,15 +159,20 @@ func (k *Keeper) takeListedURL(ctx context.Context, r member.Roll) error {
 	return err
 }
 
-// Admit adds a listed member that asks to join as a learner, and returns its ids, or why it is refused. The same change
-// removes the members that it replaces. The caller has checked that the request comes from the peer URL in it.
+// Admit adds a listed member that asks to join as a learner or an observer, and returns its ids, or why it is refused.
+// The same change removes the members that it replaces. The caller has checked that the request comes from its peer URL.
 func (k *Keeper) Admit(ctx context.Context, request survey.Request) (survey.Admission, error) {
 	if err := k.changing.Acquire(ctx, 1); err != nil {
 		return survey.Admission{}, err
 	}
 	defer k.changing.Release(1)
 	n := k.node
-	r, _, err := k.roll()
+	// While the lists are being changed, one mark is enough. An observer too many harms nobody, but a voter might.
+	var mark string
+	if request.Observer {
+		mark = request.URL
+	}
+	r, _, err := k.roll(mark)
 	if err == nil {
 		err = k.takeListedURL(ctx, r) // the newcomer must be able to reach this member
 	}
@@ -174,10 +184,12 @@ func (k *Keeper) Admit(ctx context.Context, request survey.Request) (survey.Admi
 			version, request.MachineMin, request.MachineMax)
 	}
 	last, now := k.admitted[request.URL], n.Clock.Now()
-	pending := slices.ContainsFunc(r.Members, func(m member.Member) bool { return m.ID == last.id && m.Learner })
+	pending := slices.ContainsFunc(r.Members, func(m member.Member) bool {
+		return m.ID == last.id && m.Learner && (!m.Observer || m.Name == "") // an observer is complete with its name
+	})
 	// The same request again, because the answer was lost: it gets the same id.
 	if pending && last.attempt == request.Attempt {
-		return survey.Admission{Cluster: survey.ID(n.ClusterID()), Member: survey.ID(last.id)}, nil
+		return k.admission(last.id), nil
 	}
 	id := n.NewMemberID([]string{request.URL})
 	change, err := member.Admit(r, request.URL, id)
@@ -188,6 +200,9 @@ func (k *Keeper) Admit(ctx context.Context, request survey.Request) (survey.Admi
 		return survey.Admission{}, err
 	case pending && now-last.at < readmitAfter:
 		return survey.Admission{}, errors.New("a member with this peer URL was admitted less than a minute ago, and has not become a voter")
+	case change.UsesRoles() && n.Applied().MachineVersion < machine.RolesVersion:
+		old := node.NeedsVersion(machine.RolesVersion, n.Applied().MachineVersion)
+		return survey.Admission{}, fmt.Errorf("it is listed as an observer: %w", old)
 	}
 	k.admitted[request.URL] = admitted{id, request.Attempt, now} // the change may be made even if it seems to fail
 	if err := k.change(ctx, change); errors.Is(err, member.ErrUnhealthy) {
@@ -199,7 +214,15 @@ func (k *Keeper) Admit(ctx context.Context, request survey.Request) (survey.Admi
 	for _, s := range change.Steps[:len(change.Steps)-1] {
 		replaced = append(replaced, s.ID)
 	}
-	k.log.Info("admitted a listed member as a learner", zap.Stringer("member", id), zap.String("name", request.Name), zap.String("peer-url", request.URL),
-		zap.Stringers("removed", replaced))
-	return survey.Admission{Cluster: survey.ID(n.ClusterID()), Member: survey.ID(id)}, nil
+	message := "admitted a listed member as a learner"
+	if change.UsesRoles() {
+		message = "admitted a listed member as an observer"
+	}
+	k.log.Info(message, zap.Stringer("member", id), zap.String("name", request.Name),
+		zap.String("peer-url", request.URL), zap.Stringers("removed", replaced))
+	return k.admission(id), nil
+}
+
+func (k *Keeper) admission(id ident.MemberID) survey.Admission {
+	return survey.Admission{Cluster: survey.ID(k.node.ClusterID()), Member: survey.ID(id), Lineage: k.node.Lineage}
 }

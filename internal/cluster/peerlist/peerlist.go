@@ -10,5 +10,7 @@
 // Use: a member reads the list from a Source, and has a Keeper while it runs.
 package peerlist
 
-// List returns the peer URLs of the current list, sorted. With an error it returns the last good list.
-type List func() ([]string, error)
+import "holdfast/internal/state/member"
+
+// List returns the current list. With an error it returns the last good one.
+type List func() (member.List, error)

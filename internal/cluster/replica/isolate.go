@@ -32,17 +32,20 @@ var (
 //
 // After a crash the log has none, some or all of the changes. Calling Isolate again completes them,
 // and does nothing if they are complete.
-func Isolate(id ident.MemberID, log *wal.Log, m *machine.Machine) (left []ident.MemberID, err error) {
+//
+// then has the data of further entries, which follow the changes. Each call appends them.
+func Isolate(id ident.MemberID, log *wal.Log, m *machine.Machine, then ...[]byte) (left []ident.MemberID, err error) {
 	voters, steps, err := isolationChanges(uint64(id), log, m)
 	if err != nil {
 		return nil, err
 	}
 	hard := initialHardState(log.HardState(), m.Applied())
 	last := uint64(log.LastIndex())
-	if len(steps) == 0 && hard.GetCommit() == last {
+	appends := len(steps)+len(then) > 0
+	if !appends && hard.GetCommit() == last {
 		return nil, nil
 	}
-	if len(steps) > 0 {
+	if appends {
 		hard.Term, hard.Vote = new(hard.GetTerm()+1), new(uint64(id))
 	}
 	var entries []*raftpb.Entry
@@ -53,6 +56,10 @@ func Isolate(id ident.MemberID, log *wal.Log, m *machine.Machine) (left []ident.
 		}
 		last++
 		entries = append(entries, &raftpb.Entry{Index: new(last), Term: new(hard.GetTerm()), Type: typ.Enum(), Data: data})
+	}
+	for _, data := range then {
+		last++
+		entries = append(entries, &raftpb.Entry{Index: new(last), Term: new(hard.GetTerm()), Data: data})
 	}
 	hard.Commit = new(last)
 	if err := log.Append(entries, hard); err != nil {
@@ -129,6 +136,14 @@ func isolationChanges(id uint64, log *wal.Log, m *machine.Machine) (members []ui
 
 // configurationAtEnd returns the configuration after the last entry of the log.
 func configurationAtEnd(log *wal.Log, m *machine.Machine) (*raftpb.ConfState, error) {
+	return visitUnapplied(log, m, func(*raftpb.Entry, *Configure) error { return nil })
+}
+
+// visitUnapplied calls visit for each entry that the machine lacks, and returns the configuration after the last one.
+// change is nil unless the entry changes the configuration.
+func visitUnapplied(
+	log *wal.Log, m *machine.Machine, visit func(e *raftpb.Entry, change *Configure) error,
+) (*raftpb.ConfState, error) {
 	cs := m.ConfState()
 	last := log.LastIndex()
 	for next := m.Applied().Index + 1; next <= last; {
@@ -137,20 +152,41 @@ func configurationAtEnd(log *wal.Log, m *machine.Machine) (*raftpb.ConfState, er
 			return nil, fmt.Errorf("read entry %d from the log: %w", next, err)
 		}
 		for _, e := range entries {
-			if e.GetType() == raftpb.EntryNormal {
-				continue
+			var configure *Configure
+			if e.GetType() != raftpb.EntryNormal {
+				change, err := decodeChange(e)
+				if err != nil {
+					return nil, fmt.Errorf("entry %d is not a valid configuration change: %w", e.GetIndex(), err)
+				}
+				if cs, err = confAfter(cs, change.AsV2(), e.GetIndex()); err != nil {
+					return nil, fmt.Errorf("entry %d changes the configuration: %w", e.GetIndex(), err)
+				}
+				configure = &Configure{Entry: e, ConfState: cs, context: change.AsV2().GetContext()}
 			}
-			change, err := decodeChange(e)
-			if err != nil {
-				return nil, fmt.Errorf("entry %d is not a valid configuration change: %w", e.GetIndex(), err)
-			}
-			if cs, err = confAfter(cs, change.AsV2(), e.GetIndex()); err != nil {
-				return nil, fmt.Errorf("entry %d changes the configuration: %w", e.GetIndex(), err)
+			if err := visit(e, configure); err != nil {
+				return nil, err
 			}
 		}
 		next += ident.Index(len(entries))
 	}
 	return cs, nil
+}
+
+// Preview returns the state that Isolate would keep: that after the last entry of the log. The entries are applied to a
+// batch that is never committed, because a later leader may still replace them. So m must never spill, and can only be
+// closed afterwards. The errors include those of Isolate.
+func Preview(id ident.MemberID, log *wal.Log, m *machine.Machine) (*machine.Pending, error) {
+	if _, _, err := isolationChanges(uint64(id), log, m); err != nil {
+		return nil, err
+	}
+	p := m.Begin(machine.Local{})
+	_, err := visitUnapplied(log, m, func(e *raftpb.Entry, change *Configure) error {
+		if change != nil {
+			return p.Configure(position(e), change.ConfState, change.context)
+		}
+		return p.Apply(machine.Entry{Position: position(e), Data: e.GetData()})
+	})
+	return p, err
 }
 
 // confAfter returns the configuration after a change, computed with raft's own code.

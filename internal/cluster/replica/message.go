@@ -47,6 +47,7 @@ func (r *Replica) Receive(m *raftpb.Message) error {
 		return proof
 	}
 	delete(r.gone, m.GetFrom())
+	r.noteSender(m)
 	if r.dropsCampaign(m) || r.holdsVote(m) || r.answersRead(m) {
 		return nil
 	}

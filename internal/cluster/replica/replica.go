@@ -82,6 +82,7 @@ type Replica struct {
 	failover    *failover       // nil unless an election is under way because the leader is gone
 	durable     hardState       // the hard state of the latest Append returned by Next
 	acked       ack             // the latest acknowledgement in such an Append
+	unheard     int             // ticks since an observer has heard its leader
 
 	// loggedCommit is the commit index of the last Append that is done. raft's own commit index may cover entries
 	// that have not replaced their predecessors in the log yet.
@@ -168,6 +169,7 @@ func (r *Replica) Tick() {
 		r.raw.Tick()
 	}
 	r.failoverTick()
+	r.observerTick()
 	if before.Lead != raft.None && r.raw.BasicStatus().RaftState == raft.StatePreCandidate {
 		r.timedOut(before)
 	}

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"holdfast/internal/config"
+	"holdfast/internal/lib/ident"
 )
 
 // Network reaches the members at their peer URLs.
@@ -33,12 +34,15 @@ type Request struct {
 	MachineMax uint32 `json:"machineMax"`
 	// Attempt is a random number for one start. If an answer is lost, the same request gets the same id again.
 	Attempt ID `json:"attempt"`
+	// Observer counts like a mark in the leader's list.
+	Observer bool `json:"observer,omitempty"`
 }
 
 // Admission has the ids with which a newcomer joins.
 type Admission struct {
 	Cluster ID `json:"cluster"`
 	Member  ID `json:"member"`
+	ident.Lineage
 }
 
 const (

@@ -6,6 +6,7 @@ import (
 	"net/url"
 	"slices"
 
+	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/member"
 	"holdfast/internal/storage/datadir"
 )
@@ -32,6 +33,9 @@ type Verdict struct {
 	Record    string   // for Refuse: the cause to record (V3)
 	Witnesses []string // for Refuse: the members to record, because they know an earlier directory
 	Begins    bool     // for Serve: it serves alone at its peer URL for the first time
+	Cancels   bool     // for Refuse: the plan of a recovery must be removed (V7)
+	// ReplacedBy is the lineage of a recovery that has replaced the directory's history, which must be recorded (V6).
+	ReplacedBy ident.Lineage
 	// Linger asks for a pause before the first client. Members that no setting names may know this id with another
 	// directory. They connect soon, and what they say stops this member.
 	Linger bool
@@ -44,12 +48,27 @@ func say(action Action, format string, args ...any) Verdict {
 // Decide returns what a starting member does: serve, found a cluster, join one, wait or refuse. It decides from the
 // member's data directory, its settings, and the answers of the other peer URLs. It is a pure function.
 func Decide(d Directory, s Settings, answers []Answer) (v Verdict) {
-	withData := filter(answers, func(a Answer) bool { return a.Err == nil && a.Cluster != 0 && !s.isOwn(a) })
+	if by, replaced := d.ReplacedIn(answers); replaced {
+		d.ReplacedBy = by
+	}
+	answers = d.withoutReplaced(answers)
+	withData := s.withData(answers)
 	sameCluster := filter(withData, func(a Answer) bool { return !a.Etcd && together(d.Identity, a.Identity) })
 	removed := d.Removed || slices.ContainsFunc(sameCluster, func(a Answer) bool {
 		return slices.Contains(a.Removed, d.Member) && !d.disregards(a, withData)
 	})
-	switch {
+	switch obstacle := d.RecoveryObstacle(s, answers); {
+	case d.Recovers && obstacle != "":
+		// A supervisor would repeat the start until the others are silent for a moment. So the plan must go.
+		v = say(Refuse, "the planned recovery is canceled, and nothing was changed, because %s. "+
+			"The next start is an ordinary one", obstacle)
+		v.Cancels = true
+	case d.isReplaced() && (!s.Listed || s.Force):
+		v = say(Refuse, "%s; move the directory away, and add the member to the recovered cluster", d.replacement())
+	case d.isReplaced():
+		if v = enter(d, s, answers, withData); v.Action == Wait {
+			v.Why = d.replacement() + "; " + v.Why
+		}
 	case d.Cluster != 0: // the directory holds a member
 		if v = resume(d, s, answers, withData); v.Action == Serve && removed && s.Listed && !s.Force {
 			v = enter(d, s, answers, withData)
@@ -62,6 +81,7 @@ func Decide(d Directory, s Settings, answers []Answer) (v Verdict) {
 	for _, a := range sameCluster {
 		v.Term = max(v.Term, a.Term, a.Leads)
 	}
+	v.ReplacedBy = d.ReplacedBy
 	// A member that begins a cluster alone pauses before it serves: other machines may know its id with other data.
 	v.Linger = (v.Begins && d.ServedAt == nil || v.Action == Found && len(s.Peers) == 0) && slices.ContainsFunc(s.URLs, isRemote)
 	return v
@@ -196,12 +216,20 @@ func (d *Directory) refuse(cause string) Verdict {
 // alone reports whether the directory's member is the only one of its cluster.
 func (d *Directory) alone() bool { return len(d.Members) == 1 && ID(d.Members[0].ID) == d.Member }
 
+// withData returns the answers of other processes that have a member.
+func (s *Settings) withData(answers []Answer) []Answer {
+	return filter(answers, func(a Answer) bool { return a.Err == nil && a.Cluster != 0 && !s.isOwn(a) })
+}
+
 // isOwn reports whether an answer comes from this process, as through another name of its address.
 func (s *Settings) isOwn(a Answer) bool { return a.Attempt != 0 && a.Attempt == s.Attempt }
 
-// together reports whether two members are of one cluster and one founding, as far as they can tell (V4).
+// together reports whether two members are of one cluster, one founding and one history, as far as they can tell (V4).
 func together(a, b Identity) bool {
 	differ := func(one, other ID) bool { return one != 0 && other != 0 && one != other }
+	if bothRun := a.Member != 0 && b.Member != 0; bothRun && a.Last() != b.Last() {
+		return false
+	}
 	return a.Cluster == b.Cluster && !differ(a.Met[b.Member], b.Incarnation) && !differ(b.Met[a.Member], a.Incarnation) &&
 		(a.Member != b.Member || !differ(a.Incarnation, b.Incarnation))
 }

@@ -1,6 +1,7 @@
 package survey
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -13,12 +14,15 @@ import (
 // same list, each records that list (its pledge); once all have pledged, they found the cluster.
 func enter(d Directory, s Settings, answers, withData []Answer) Verdict {
 	// The ids of the clusters that the current list and the recorded list define.
-	planned, _ := genesis(s.Token, s.list(), s.URLs[0])
+	planned, _ := genesis(s.Token, s.founders(), s.URLs[0])
 	pledged, id := genesis(s.Token, d.Pledge, s.URLs[0])
 	// An empty member that answers with another URL is an item of the list under a second name.
 	silent := filter(answers, func(a Answer) bool { return a.Err != nil || a.Cluster == 0 && a.URL != a.From })
-	differing := filter(answers, func(a Answer) bool { return a.Planned != planned })
-	unpledged := filter(answers, func(a Answer) bool { return a.Pledged != planned })
+	isFounder := func(a Answer) bool { return !slices.Contains(s.Marked, a.From) }
+	differing := filter(answers, func(a Answer) bool { return isFounder(a) && a.Planned != planned })
+	unpledged := filter(answers, func(a Answer) bool { return isFounder(a) && a.Pledged != planned })
+	// An observer that has a replaced history shows that a cluster exists, although it counts as silent.
+	missing := filter(silent, func(a Answer) bool { return isFounder(a) || errors.Is(a.Err, errReplaced) })
 	const noCluster = "all listed members are empty, but no new cluster is created: "
 	switch {
 	case len(withData) > 0 && !slices.ContainsFunc(withData, func(a Answer) bool {
@@ -27,8 +31,10 @@ func enter(d Directory, s Settings, answers, withData []Answer) Verdict {
 		return Verdict{Action: Found} // another founder has seen all pledges
 	case len(withData) > 0:
 		return findLeader(s, withData, silent)
-	case len(silent) > 0:
-		return say(Wait, "a new cluster needs an answer from every listed member; no answer from: %s", describe(silent))
+	case len(missing) > 0:
+		return say(Wait, "a new cluster needs an answer from every listed member; no answer from: %s", describe(missing))
+	case slices.Contains(s.Marked, s.URLs[0]):
+		return say(Wait, "this member is listed as an observer, so it waits until the others have a cluster")
 	case d.Cluster != 0:
 		return say(Wait, noCluster+"%s has the data of a removed member; start it with --force-new-cluster, or move the data away", d.Path)
 	case len(differing) > 0:
@@ -69,7 +75,8 @@ func findLeader(s Settings, withData, silent []Answer) Verdict {
 	case hasMajority(withData):
 		why += "a majority answers, so wait for its election; if that lasts, see their logs, and upgrade them if they run a release without --peers"
 	default:
-		why += "a majority must be running with its data; only if it is lost for good, a survivor has to start with --force-new-cluster"
+		why += "a majority must be running with its data; " +
+			"only if it is lost for good, run \"holdfast recover\" on a survivor"
 	}
 	if len(silent) > 0 {
 		why += "; no answer from: " + describe(silent)
@@ -89,9 +96,9 @@ func join(answers, withData []Answer) Verdict {
 	return Verdict{Action: Join}
 }
 
-// list returns the whole list of a listed member, sorted.
-func (s *Settings) list() []string {
-	return slices.Sorted(slices.Values(slices.Concat(s.URLs, s.Peers)))
+// founders returns the peer URLs in the list of a listed member that found a new cluster, sorted.
+func (s *Settings) founders() []string {
+	return member.List{URLs: slices.Sorted(slices.Values(slices.Concat(s.URLs, s.Peers))), Marked: s.Marked}.Founders()
 }
 
 // genesis returns the ids of the cluster that a token and a list define, and of its member at self. Both are 0 if self

@@ -5,8 +5,8 @@ import (
 	"slices"
 )
 
-// AskRival is for a running member that was restored, and that the peer at urls refuses. It asks that peer and the
-// members that it names. rival is the peer's answer, which is empty if there is none.
+// AskRival is for a running member that the peer at urls refuses, because one of them was restored or recovered. It
+// asks that peer and the members that it names. rival is the peer's answer, which is empty if there is none.
 //
 // yield says whether the restored member must stop (V5). The peer's quorum is counted from fresh answers, because a
 // member that was paused or cut off may still believe in its leader.
@@ -21,7 +21,10 @@ func AskRival(ctx context.Context, network Network, own Status, urls []string) (
 	if len(answers) == 0 {
 		return Answer{}, false
 	}
-	rival = answers[0]
+	// No quorum decides between the histories of a recovery. The caller asks Identity.ReplacedIn.
+	if rival = answers[0]; rival.Last() != own.Last() {
+		return rival, false
+	}
 	// A member of a restored cluster that has had a quorum may hold acknowledged writes. A single member is its own
 	// quorum from the start, so that says nothing about the operator's intent.
 	if len(own.Members) > 1 && own.hadQuorum() {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"holdfast/internal/cluster/node"
+	"holdfast/internal/state/member"
 	"holdfast/internal/storage/datadir"
 )
 
@@ -21,9 +22,9 @@ type Starter struct {
 	Network Network
 	Clock   node.Clock
 
-	// List returns the list of --peers, which replaces Peers and Listed. With an error it returns the last good one. It
-	// is nil with etcd's flags.
-	List func() ([]string, error)
+	// List returns the list of --peers, which replaces Peers, Marked and Listed. With an error it returns the last good
+	// one. It is nil with etcd's flags.
+	List func() (member.List, error)
 	// Request is what the member sends to be admitted.
 	Request Request
 	// Obstacle returns why a list may found no cluster although all members are empty, or nil.
@@ -48,6 +49,7 @@ func (s *Starter) Run(ctx context.Context, d Directory) (e Entry, err error) {
 		if e.Verdict, err = s.round(ctx, d); err != nil {
 			return e, err
 		}
+		d.ReplacedBy = e.ReplacedBy
 		switch e.Action {
 		case Serve, Found:
 			e.Founders = d.Pledge
@@ -57,12 +59,14 @@ func (s *Starter) Run(ctx context.Context, d Directory) (e Entry, err error) {
 				e.Why = "all listed members are empty, but no new cluster is created: " + err.Error()
 				break
 			}
-			if err := s.Dir.SetPledge(s.list()); err != nil {
+			if err := s.Dir.SetPledge(s.founders()); err != nil {
 				return e, err
 			}
-			d.Pledge, pause = s.list(), firstPause/2
+			d.Pledge, pause = s.founders(), firstPause/2
 			continue
 		case Join:
+			// The recovered cluster has never heard of a member that the old history has added after the last contact.
+			s.Request.Observer = slices.Contains(s.Marked, s.Request.URL) || d.isReplaced()
 			if e.Admitted, err = s.Network.Join(ctx, e.Leader, s.Request); err == nil {
 				return e, nil
 			}
@@ -84,24 +88,24 @@ func (s *Starter) Run(ctx context.Context, d Directory) (e Entry, err error) {
 // member's status, it publishes that first (Announce), so that of two members that start together at least one sees the
 // other.
 func (s *Starter) round(ctx context.Context, d Directory) (Verdict, error) {
-	status, newcomer := Status{Attempt: s.Attempt, Forces: s.Force}, d.Cluster == 0 || d.Removed
-	status.Cluster = d.Cluster
+	status, newcomer := Status{Attempt: s.Attempt, Forces: s.Force || d.Recovers}, d.Cluster == 0 || d.Removed
+	status.Cluster, status.Lineage = d.Cluster, d.newest()
 	if s.List != nil {
 		status.URL = s.URLs[0]
 		list, err := s.List()
-		s.Peers = filter(list, func(url string) bool { return url != status.URL })
-		if s.Listed = slices.Contains(list, status.URL); err == nil && !s.Listed {
+		s.Peers, s.Marked = filter(list.URLs, func(url string) bool { return url != status.URL }), list.Marked
+		if s.Listed = slices.Contains(list.URLs, status.URL); err == nil && !s.Listed {
 			err = fmt.Errorf("the list no longer has this member's peer URL %s", status.URL)
 		}
 		if err != nil && newcomer { // the others must not found with a list that may be outdated
-			return Verdict{Why: err.Error()}, s.Announce(status)
+			return Verdict{Why: err.Error(), ReplacedBy: d.ReplacedBy}, s.Announce(status)
 		}
 		if d.Cluster == 0 {
-			status.Planned, _ = genesis(s.Token, list, status.URL)
+			status.Planned, _ = genesis(s.Token, list.Founders(), status.URL)
 			status.Pledged, _ = genesis(s.Token, d.Pledge, status.URL)
 		}
 	}
-	if newcomer || s.Force && !d.alone() || d.alone() && len(s.Peers) > 0 && !overlap(d.ServedAt, s.URLs) {
+	if newcomer || status.Forces && !d.alone() || d.alone() && len(s.Peers) > 0 && !overlap(d.ServedAt, s.URLs) {
 		if err := s.Announce(status); err != nil {
 			return Verdict{}, err
 		}
@@ -114,10 +118,14 @@ func (s *Starter) round(ctx context.Context, d Directory) (Verdict, error) {
 }
 
 // Judge decides from the answers of the peers whether this member may start, and records in the data directory what
-// later starts must know: a refusal, who has refused it, or that it serves at its URL. A refusal is returned as an
-// error.
+// later starts must know: a refusal, who has refused it, that its history is replaced, or that it serves at its URL. A
+// refusal is returned as an error.
 func (s *Starter) Judge(d Directory, answers []Answer) (v Verdict, err error) {
 	switch v = Decide(d, s.Settings, answers); {
+	case v.Cancels:
+		err = s.Dir.EndRecoveryPlan()
+	case v.ReplacedBy.Last() != d.ReplacedBy.Last():
+		err = s.Dir.SetReplacedBy(v.ReplacedBy)
 	case v.Record != "":
 		err = s.Dir.SetRefusal(datadir.Refusal{Cause: v.Record, URLs: s.URLs})
 	case v.Witnesses != nil && !s.Existing && !s.Dir.Nested(): // etcd's launchers take a directory with a file for a member that has joined

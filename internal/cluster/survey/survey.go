@@ -11,8 +11,12 @@
 //	V4  A member of another founding, with the same ids but other directories, never decides about this one.
 //	V5  A restored directory is not stopped, disowned or replaced because a peer without a quorum knows its id from
 //	    before the restore. V1 still holds for a cluster of one.
+//	V6  A member whose history a recovery has replaced never serves it again once it knows that, even with a majority.
+//	    This is the exception to V5. Its answers never decide about a member of the recovered history.
+//	V7  A recovery does not begin while a quorum or another recovery answers. Two that have begun stop nobody.
 //	H1  An empty directory never takes over the id of a member that has run.
 //	H2  A list founds a cluster only after every listed member has answered that it is empty and has the same list.
+//	    Those that are marked as observers found nothing, and need not answer.
 //
 // Founding by a list has two rounds. A member that finds all others empty pledges: it records the list in its directory.
 // When all have pledged, they create their members. So a pledge proves that a directory is older than the cluster and has
@@ -57,6 +61,8 @@ type Identity struct {
 	// Releases up to 0.3.0 do not tell the incarnations.
 	Incarnation ID        `json:"incarnation,omitempty"`
 	Met         map[ID]ID `json:"met,omitempty"`
+	// A starting member whose history was replaced tells the lineage that has replaced it.
+	ident.Lineage
 }
 
 // Status is what a member tells about itself at GET /peers.
@@ -65,6 +71,9 @@ type Status struct {
 	// Term is its Raft term, and Leads is the same if it leads.
 	Term  uint64 `json:"term,omitempty"`
 	Leads uint64 `json:"leads,omitempty"`
+	// LastIndex and LastTerm are those of the last entry in its log. Releases up to 0.5.0 do not tell them.
+	LastIndex ident.Index `json:"lastIndex,omitempty"`
+	LastTerm  ident.Term  `json:"lastTerm,omitempty"`
 	// Ran has the members that it knows to have run, and Removed those that it knows to be removed. Only 0.3.0 reads Ran.
 	Ran     []ID `json:"ran,omitempty"`
 	Removed []ID `json:"removed,omitempty"`
@@ -76,7 +85,8 @@ type Status struct {
 	Pledged ID `json:"pledged,omitempty"`
 	// Attempt is the Settings.Attempt of a member that is starting. By it a member recognises its own answer.
 	Attempt ID `json:"attempt,omitempty"`
-	// Forces is set while a member starts with --force-new-cluster. Until it has had a leader, it may still name its old peers.
+	// Forces is set while a member starts with --force-new-cluster, or to complete a recovery.
+	// Until it has had a leader, it may still name its old peers.
 	Forces bool `json:"forces,omitempty"`
 	// Restored is set by a running member whose directory a restore has made. Releases up to 0.5.0 never set it.
 	Restored bool `json:"restored,omitempty"`
@@ -107,7 +117,9 @@ type MembersPage struct {
 // seen.
 func StatusOf(n *node.Node, met func(ident.MemberID) uint64) Status {
 	id, state := n.Identity, n.Status()
-	s := Status{Identity: Identity{ID(id.Cluster), ID(id.Member), ID(id.Incarnation), map[ID]ID{}}, Term: uint64(state.Term), Members: []Member{}}
+	last := n.Replica.Log().Last()
+	s := Status{Identity: identityOf(id, n.Lineage), Term: uint64(state.Term),
+		LastIndex: last.Index, LastTerm: last.Term, Members: []Member{}}
 	if state.Leading {
 		s.Leads = s.Term
 	}
@@ -128,6 +140,10 @@ func StatusOf(n *node.Node, met func(ident.MemberID) uint64) Status {
 	return s
 }
 
+func identityOf(id ident.Identity, lineage ident.Lineage) Identity {
+	return Identity{ID(id.Cluster), ID(id.Member), ID(id.Incarnation), map[ID]ID{}, lineage}
+}
+
 // Directory is what a data directory says about its member.
 type Directory struct {
 	Identity
@@ -137,6 +153,9 @@ type Directory struct {
 	Forced   bool            // --force-new-cluster was applied at the last start
 	Restored bool            // a restore has made it
 	Removed  bool            // an earlier round of this start has learned that the member was removed
+
+	Recovers   bool          // it has the plan of a recovery, which has not begun
+	ReplacedBy ident.Lineage // of the recovery that is known to have replaced its history
 
 	Refusal   datadir.Refusal
 	Pledge    []string
@@ -148,15 +167,16 @@ type Directory struct {
 // hasRun tells whether it has ever been started.
 func Read(dir *datadir.Dir, members []member.Member, hasRun bool) (d Directory, err error) {
 	d.Path, d.Members = dir.Path(), members
-	var errs [3]error
+	var errs [4]error
 	if dir.Fresh() {
 		d.Pledge, errs[0] = dir.Pledge()
 		d.Witnesses, errs[1] = dir.Witnesses()
 		d.SetAside, errs[2] = dir.SetAsideCopies()
 		return d, errors.Join(errs[:]...)
 	}
-	id := dir.Identity()
-	d.Identity = Identity{ID(id.Cluster), ID(id.Member), ID(id.Incarnation), map[ID]ID{}}
+	d.Identity = identityOf(dir.Identity(), ident.Lineage{})
+	d.Lineage, errs[2] = dir.Lineage()
+	d.ReplacedBy, errs[3] = dir.ReplacedBy()
 	met, _ := dir.Incarnations() // a damaged file is rebuilt
 	for id, incarnation := range met {
 		d.Met[ID(id)] = ID(incarnation)
@@ -181,6 +201,7 @@ func (d *Directory) storedURLs() []string {
 type Settings struct {
 	URLs     []string // its own peer URLs; with a list, only the listed one
 	Peers    []string // the other peer URLs in the list or in --initial-cluster
+	Marked   []string // those of URLs and Peers that the list marks as observers
 	Listed   bool     // it has --peers or --peers-file, and is in that list
 	Token    string
 	Existing bool // --initial-cluster-state=existing
@@ -206,12 +227,13 @@ const shortTimeout, longTimeout = time.Second, 3 * time.Second
 const maxFollowed = 64
 
 // Ask fetches the status of all other peer URLs in the settings and the directory, concurrently. A member that wants to
-// join by --peers, or has --force-new-cluster, then also asks the members that the answers name, because its own list
-// may be outdated.
+// join by --peers, has --force-new-cluster or recovers, then also asks the members that the answers name, because its
+// own list may be outdated.
 func Ask(ctx context.Context, network Network, d Directory, s Settings) (answers []Answer) {
 	newcomer := s.Listed && (d.Cluster == 0 || d.Removed)
+	forces := s.Force || d.Recovers
 	timeout := shortTimeout
-	if newcomer || d.Cluster == 0 && s.Existing || s.Force || d.alone() {
+	if newcomer || d.Cluster == 0 && s.Existing || forces || d.alone() {
 		timeout = longTimeout
 	}
 	asked := slices.Clone(s.URLs) // so that the member does not ask itself
@@ -232,19 +254,19 @@ func Ask(ctx context.Context, network Network, d Directory, s Settings) (answers
 	}
 	urls := slices.Clone(s.Peers)
 	for _, m := range d.Members {
-		mayBeCopy := s.Moved || s.Force && len(d.Members) > 1 // who answers at its stored URLs tells
+		mayBeCopy := s.Moved || forces && len(d.Members) > 1 // who answers at its stored URLs tells
 		if ID(m.ID) != d.Member || mayBeCopy {
 			urls = append(urls, m.PeerURLs...)
 		}
 	}
-	if s.Force && len(d.Members) > 1 {
+	if forces && len(d.Members) > 1 {
 		asked = nil // ask its own URLs too
 	}
 	askAll(urls)
 	urls = nil
 	for _, a := range answers {
 		for _, m := range a.Members {
-			if newcomer || s.Force && a.Cluster == d.Cluster {
+			if newcomer || forces && a.Cluster == d.Cluster {
 				urls = append(urls, m.PeerURLs...)
 			}
 		}
@@ -253,10 +275,10 @@ func Ask(ctx context.Context, network Network, d Directory, s Settings) (answers
 	return answers
 }
 
-// OtherClusters returns the peer URLs in the settings of a running member at which a member of another cluster runs. It asks
+// OtherClusters returns the answers of another cluster at the peer URLs in the settings of a running member. It asks
 // only those that belong to none of its own members, because the transport checks these. --initial-cluster may be long out of
 // date, so it counts only for a member that is alone, and only if the other cluster has a member at this one's URL.
-func OtherClusters(ctx context.Context, network Network, own Status, s Settings) (urls []string) {
+func OtherClusters(ctx context.Context, network Network, own Status, s Settings) (others []Answer) {
 	if !s.Listed && len(own.Members) > 1 {
 		return nil
 	}
@@ -266,8 +288,8 @@ func OtherClusters(ctx context.Context, network Network, own Status, s Settings)
 	s.Peers = filter(s.Peers, func(url string) bool { return !hasMemberAt(own, url) })
 	for _, a := range Ask(ctx, network, Directory{Identity: own.Identity}, Settings{URLs: s.URLs, Peers: s.Peers}) {
 		if a.Err == nil && a.Member != 0 && !together(own.Identity, a.Identity) && (s.Listed || hasMemberAt(a.Status, s.URLs...)) {
-			urls = append(urls, a.From)
+			others = append(others, a)
 		}
 	}
-	return urls
+	return others
 }

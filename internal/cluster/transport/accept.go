@@ -64,6 +64,8 @@ func (t *Transport) checkHello(h hello) status {
 		return statusWrongCluster
 	case removed:
 		return statusRemoved
+	case h.versions.Recovery != t.config.Hello.Recovery: // releases up to 0.5.0 understand only the case above
+		return statusWrongCluster
 	case h.to != t.self || h.from == t.self:
 		return statusWrongMember
 	case h.max < protocolMin || h.min > protocolMax || h.class < ClassUrgent || h.class > ClassSnapshot:
@@ -88,6 +90,8 @@ func (t *Transport) answerHello(conn net.Conn, h hello) {
 	var why error
 	if w.status == statusAccepted {
 		w.status, why = t.compareIncarnations(h)
+	} else if h.cluster == w.cluster && h.versions.Recovery != w.versions.Recovery {
+		why = &historyError{h.from}
 	}
 	postponed := w.status == statusAccepted && t.awaitsAcceptance(h)
 	if w.status == statusAccepted && !postponed {

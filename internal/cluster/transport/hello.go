@@ -56,8 +56,11 @@ const (
 	helloEmpty    // Hello.BeganEmpty; also a flag of a helloReply
 )
 
-// helloDeltas is Hello.Deltas in the second byte of flags, which a hello and a helloReply have if it is not zero.
-const helloDeltas = 1
+// The second byte of flags, which a hello and a helloReply have if it is not zero.
+const (
+	helloDeltas    = 1 << iota // Hello.Deltas
+	helloRecovered             // Hello.Recovery follows, in 8 bytes
+)
 
 // status is the answer to a hello.
 type status uint8
@@ -104,7 +107,7 @@ func (h hello) encode() []byte {
 			b = append(b, u...)
 		}
 	}
-	if h.incarnation == 0 && !h.canReverse && !h.reverse && !h.probeOnly && h.versions.flags() == 0 {
+	if h.incarnation == 0 && !h.canReverse && !h.reverse && !h.probeOnly && !h.versions.hasFlags() {
 		return seal(b)
 	}
 	b = binary.BigEndian.AppendUint64(b, h.incarnation)
@@ -124,11 +127,17 @@ func (h Hello) appendFlags(b []byte, others byte) []byte {
 	if h.Priority != 0 {
 		b = append(b, byte(h.Priority))
 	}
-	if h.Reports && h.Deltas {
-		b = append(b, helloDeltas)
+	if second := flagIf(h.Reports && h.Deltas, helloDeltas) | flagIf(h.Recovery != 0, helloRecovered); second != 0 {
+		b = append(b, second)
+	}
+	if h.Recovery != 0 {
+		b = binary.BigEndian.AppendUint64(b, h.Recovery)
 	}
 	return b
 }
+
+// hasFlags reports whether appendFlags has anything to tell.
+func (h Hello) hasFlags() bool { return h.flags() != 0 || h.Recovery != 0 }
 
 // readFlags reads what appendFlags writes into h, and returns all flags.
 func (h *Hello) readFlags(d *codec.Reader) byte {
@@ -138,8 +147,13 @@ func (h *Hello) readFlags(d *codec.Reader) byte {
 	if flags&helloPriority != 0 {
 		h.Priority = int8(d.Byte())
 	}
-	if d.Left() > 0 {
-		h.Deltas = d.Byte()&helloDeltas != 0 && h.Reports
+	if d.Left() == 0 {
+		return flags
+	}
+	second := d.Byte()
+	h.Deltas = second&helloDeltas != 0 && h.Reports
+	if second&helloRecovered != 0 {
+		h.Recovery = d.Uint64()
 	}
 	return flags
 }
@@ -161,10 +175,10 @@ func (w helloReply) encode() []byte {
 	b = binary.BigEndian.AppendUint64(b, uint64(w.cluster))
 	b = binary.BigEndian.AppendUint64(b, uint64(w.member))
 	b = w.versions.append(b)
-	if w.incarnation != 0 || w.versions.flags() != 0 {
+	if w.incarnation != 0 || w.versions.hasFlags() {
 		b = binary.BigEndian.AppendUint64(b, w.incarnation)
 	}
-	if w.versions.flags() != 0 {
+	if w.versions.hasFlags() {
 		b = w.versions.appendFlags(b, 0)
 	}
 	return seal(b)
@@ -290,6 +304,8 @@ func (h hello) rejectionError(w helloReply, url string) error {
 	// If it refuses this member too, neither can tell which of them is right.
 	other := w.cluster == h.cluster && w.member == h.to && incarnationsDiffer(h.known, w.incarnation)
 	switch {
+	case w.cluster == h.cluster && w.versions.Recovery != h.versions.Recovery:
+		return &historyError{w.member} // whatever it says about this member is about another history
 	case other && (w.status == statusDataLost || w.status == statusRemoved):
 		return fmt.Errorf("member %v at %s: %w; %s", w.member, url, ErrOtherFounding, otherFoundingAdvice)
 	case other && w.versions.Restored:

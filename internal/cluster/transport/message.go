@@ -108,6 +108,8 @@ type Hello struct {
 	// BeganEmpty means that the member has bootstrapped with an empty store, and had not seen all members when it
 	// started. One that has joined does not set it, because the leader sends its first state. Nor do releases to 0.5.0.
 	BeganEmpty bool
+	// Recovery is ident.Lineage.Last of the member. Members with different ones never exchange messages.
+	Recovery uint64
 	// Version is the version of the member's build, for logs. At most 64 bytes are sent.
 	Version string
 }

@@ -65,6 +65,16 @@ func (e *firstStateError) Error() string {
 
 func (e *firstStateError) Unwrap() error { return ErrOtherFounding }
 
+// historyError is the refusal of two members with different Hello.Recovery. A hello does not tell whether one history
+// has replaced the other, so the refusal itself stops nobody.
+type historyError struct{ peer ident.MemberID }
+
+func (e *historyError) Error() string {
+	return fmt.Sprintf("member %v has another history of this cluster, because of \"holdfast recover\"", e.peer)
+}
+
+func (e *historyError) Unwrap() error { return ErrOtherFounding }
+
 // dispute returns a disputeError if this member was restored and a peer's refusal would stop it. It returns any other
 // refusal unchanged. A removal is not disputed if the two directories have met, because they share their history.
 func (t *Transport) dispute(peer ident.MemberID, incarnation uint64, refusal error) error {
@@ -76,8 +86,11 @@ func (t *Transport) dispute(peer ident.MemberID, incarnation uint64, refusal err
 }
 
 // settle tells the handler of a disputed refusal if this member must yield to the peer at urls.
-// It ignores other errors.
+// A peer with another history is passed to Config.OtherHistory. It ignores other errors.
 func (t *Transport) settle(err error, urls []string) {
+	if _, differs := errors.AsType[*historyError](err); differs && t.config.OtherHistory != nil {
+		t.config.OtherHistory(t.ctx, urls)
+	}
 	if d, ok := errors.AsType[*disputeError](err); ok && t.config.MustYield(t.ctx, urls) {
 		why := fmt.Errorf("this member was restored beside a cluster that has a quorum: %w", d.claim)
 		t.handler.Refused(d.peer, why)

@@ -33,14 +33,9 @@ func (m *Member) ArchiveEncryption(ctx context.Context) (*holdfastpb.ArchiveKeys
 // until they are there.
 func (m *Member) newArchiver(metrics *archiver.Metrics) (*archiver.Archiver, error) {
 	c := m.config
-	var place objstore.Store
-	if m.o.ObjectStore != nil {
-		place = m.o.ObjectStore(c.Archive)
-	} else {
-		var err error
-		if place, err = objstore.Open(m.o.FS, c.Archive); err != nil {
-			return nil, err
-		}
+	place, err := m.openArchive()
+	if err != nil {
+		return nil, err
 	}
 	var spool objstore.Store
 	if m.spool > 0 {
@@ -55,4 +50,12 @@ func (m *Member) newArchiver(metrics *archiver.Metrics) (*archiver.Archiver, err
 	})
 	m.node.Peers.HandleCall(node.CallTimeline, a.FolderForPeer)
 	return a, nil
+}
+
+// openArchive opens the location of --archive.
+func (m *Member) openArchive() (objstore.Store, error) {
+	if m.o.ObjectStore != nil {
+		return m.o.ObjectStore(m.config.Archive), nil
+	}
+	return objstore.Open(m.o.FS, m.config.Archive)
 }

@@ -33,6 +33,7 @@ type Bootstrap struct {
 	Join struct {
 		Cluster ident.ClusterID
 		Member  ident.MemberID
+		Lineage ident.Lineage
 	}
 }
 
@@ -101,6 +102,11 @@ func (m *Member) initNewCluster(b Bootstrap) error {
 func (m *Member) join(b Bootstrap) error {
 	id := ident.Identity{Cluster: b.Join.Cluster, Member: b.Join.Member, Incarnation: randomNumber()}
 	fill := func(storeDir string) (ident.Position, error) {
+		if b.Join.Lineage.Last() != 0 {
+			if err := m.dir.SetLineage(b.Join.Lineage); err != nil {
+				return ident.Position{}, err
+			}
+		}
 		return ident.Position{}, m.createStore(storeDir, id, machine.JoiningGenesis)
 	}
 	return m.initDir(id, fill, "initialized a member that joins an existing cluster")
@@ -159,22 +165,9 @@ func (m *Member) forceNewCluster() error {
 		return errors.New("--force-new-cluster was already applied, and members have joined since; it would remove them and lose the writes that only they have " +
 			"acknowledged: leave the flag out; if quorum is lost again, start this member once without the flag, and then with it")
 	}
-	// The cluster that this member was part of may still run, as in a drill with a copy of its disk. So this one must
-	// not continue that cluster's timeline in the archive.
-	if err := archiver.AbandonTimeline(m.db); err != nil {
-		return fmt.Errorf("--force-new-cluster: %w", err)
-	}
-	removed, err := replica.Isolate(m.dir.Identity().Member, m.log, m.state)
+	removed, err := m.isolate()
 	if err != nil {
 		return fmt.Errorf("--force-new-cluster: %w", err)
-	}
-	// The operator has chosen this member's history. The mark goes after the removal of the others is in the log, so
-	// that a crash in between cannot bring the member back to their cluster.
-	if m.marks.Divergence != "" {
-		if err := m.dir.EndDivergence(); err != nil {
-			return fmt.Errorf("--force-new-cluster: %w", err)
-		}
-		m.marks.Divergence = ""
 	}
 	if !forced {
 		if err := m.dir.SetForced(true); err != nil {
@@ -191,4 +184,25 @@ func (m *Member) forceNewCluster() error {
 	m.o.Events.Report(event.Membership, "%s removed all other members, because it was started with --force-new-cluster",
 		m.config.Name)
 	return nil
+}
+
+// isolate removes all other members, and returns them. then is as for replica.Isolate.
+func (m *Member) isolate(then ...[]byte) (removed []ident.MemberID, err error) {
+	// The cluster that this member was part of may still run, as in a drill with a copy of its disk. So this one must
+	// not continue that cluster's timeline in the archive.
+	if err := archiver.AbandonTimeline(m.db); err != nil {
+		return nil, err
+	}
+	if removed, err = replica.Isolate(m.dir.Identity().Member, m.log, m.state, then...); err != nil {
+		return nil, err
+	}
+	// The operator has chosen this member's history. The mark goes after the removal of the others is in the log, so
+	// that a crash in between cannot bring the member back to their cluster.
+	if m.marks.Divergence != "" {
+		if err := m.dir.EndDivergence(); err != nil {
+			return nil, err
+		}
+		m.marks.Divergence = ""
+	}
+	return removed, nil
 }

@@ -115,7 +115,8 @@ type Identity struct {
 	Incarnations     map[ident.MemberID]uint64
 	SaveIncarnations func(map[ident.MemberID]uint64) error // must be durable; never called concurrently
 	New              bool                                  // the member bootstraps a cluster that still waits for its first machine version
-	Restored         bool                                  // a restore has made its data directory
+	Lineage          ident.Lineage
+	Restored         bool // a restore has made its data directory
 }
 
 // Sizes are the sizes of files and of what is kept in memory for them. Zero values mean the defaults. Tests on a file
@@ -206,16 +207,21 @@ func (m *Member) Guard() *integrity.Guard { return m.guard }
 // Open opens the parts of the member from the bottom up. If the directory is empty, it creates the
 // member first. c must not change after the call.
 func Open(c *config.Config, o Options) (*Member, error) {
-	o.LatestVersion = cmp.Or(o.LatestVersion, machine.Latest())
-	m := &Member{config: c, o: o, debt: compactionDebt{writers: throttle.New()}, nodeDone: make(chan struct{}), published: make(chan struct{})}
-	m.budgets = mvcc.NewBudgets(c.AnswerBudgetBytes)
-	m.debt.queue = writeback.New(m.debt.writers)
-	m.keepFiles()
+	m := newMember(c, o)
 	if err := m.open(); err != nil {
 		m.Close(false)
 		return nil, err
 	}
 	return m, nil
+}
+
+func newMember(c *config.Config, o Options) *Member {
+	o.LatestVersion = cmp.Or(o.LatestVersion, machine.Latest())
+	m := &Member{config: c, o: o, debt: compactionDebt{writers: throttle.New()}, nodeDone: make(chan struct{}), published: make(chan struct{})}
+	m.budgets = mvcc.NewBudgets(c.AnswerBudgetBytes)
+	m.debt.queue = writeback.New(m.debt.writers)
+	m.keepFiles()
+	return m
 }
 
 // open opens the data directory, store, log, state machine and replica, in this
@@ -253,7 +259,7 @@ func (m *Member) open() error {
 		} else if err != nil {
 			return err
 		}
-		own := Identity{id, incarnations, dir.SetIncarnations, newCluster != 0, m.marks.Restored}
+		own := Identity{id, incarnations, dir.SetIncarnations, newCluster != 0, m.marks.Lineage, m.marks.Restored}
 		if others, err = m.o.Transport(own); err != nil {
 			return err
 		}
@@ -279,6 +285,7 @@ func (m *Member) open() error {
 	m.node = node.New(node.Config{
 		Settings:        *c,
 		Identity:        id,
+		Lineage:         m.marks.Lineage,
 		Boot:            randomNumber(),
 		Replica:         r,
 		Logger:          m.o.Logger.Named("node"),

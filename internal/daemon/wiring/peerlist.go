@@ -29,6 +29,7 @@ const promoteListedInterval = 250 * time.Millisecond
 func BootstrapOf(e survey.Entry, token, name, self string) (b Bootstrap, err error) {
 	b.Token, b.Term = token, e.Term
 	b.Join.Cluster, b.Join.Member = ident.ClusterID(e.Admitted.Cluster), ident.MemberID(e.Admitted.Member)
+	b.Join.Lineage = e.Admitted.Lineage
 	for _, text := range e.Founders {
 		u, err := url.Parse(text)
 		if err != nil {

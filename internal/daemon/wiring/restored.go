@@ -37,7 +37,8 @@ func (m *Member) reportRestore() {
 // markEarlierRestore marks a directory that a release up to 0.5.0 has restored. Before its first run the store shows
 // that, and afterwards the event of reportRestore. The copy of --follow looks the same, but it began empty.
 func (m *Member) markEarlierRestore() {
-	if m.marks.Restored || m.state.Following().State != machine.Alone {
+	// A recovery has an event of the same kind.
+	if m.marks.Restored || m.marks.Lineage.Last() != 0 || m.state.Following().State != machine.Alone {
 		return
 	}
 	if !m.beginsWithData() && !m.recordHasRestore() {

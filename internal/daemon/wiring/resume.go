@@ -44,6 +44,11 @@ func (m *Member) openMember() error {
 		return errors.New("--force-new-cluster cannot use this member, because its store is damaged; nothing was changed: leave the flag out, and use " +
 			"another survivor; if there is none, restore the archive or the last backup (holdfast restore)")
 	}
+	if err == nil {
+		if err := m.checkRecoveryPlan(); err != nil {
+			return err
+		}
+	}
 	// A removed member joins anew even if its old files cannot be opened.
 	if !fresh && m.o.Resume != nil && (err == nil || m.o.Peers != nil && !m.config.ForceNewCluster) {
 		var refusal error
@@ -58,6 +63,9 @@ func (m *Member) openMember() error {
 	if err := m.raiseTerm(b.Term); err != nil {
 		return withAdvice(err)
 	}
+	if err := m.completeRecovery(); err != nil {
+		return fmt.Errorf("complete the recovery; the next start continues it: %w", withAdvice(err))
+	}
 	m.reportRestore()
 	return m.forceNewCluster()
 }
@@ -71,7 +79,7 @@ func (m *Member) resume() (b Bootstrap, err error) {
 		members = slices.Clone(m.state.Members())
 		// The store may be behind the log. Read that too before forcing a new
 		// cluster, or if the stored URL is not the one in --peers.
-		if m.config.ForceNewCluster || m.o.Peers != nil && !m.stored().In([]string{m.o.ListedURL}) {
+		if m.config.ForceNewCluster || m.recoveryWaits() || m.o.Peers != nil && !m.stored().In([]string{m.o.ListedURL}) {
 			if members, err = m.withLoggedURLs(members); err != nil {
 				return b, err
 			}
@@ -81,7 +89,7 @@ func (m *Member) resume() (b Bootstrap, err error) {
 	if err != nil {
 		return b, err
 	}
-	d.Restored = m.marks.Restored
+	d.Restored, d.Recovers = m.marks.Restored, m.recoveryWaits()
 	return m.o.Resume(m.dir, d)
 }
 
@@ -163,14 +171,14 @@ func (m *Member) rejoin(b Bootstrap) error {
 	return m.openData()
 }
 
-// raiseTerm starts a new, restored or forced cluster above the terms of earlier ones with the same id,
+// raiseTerm starts a new, restored, recovered or forced cluster above the terms of earlier ones with the same id,
 // because clients such as Patroni take a lower term for stale. The term is the Unix time in milliseconds, cut
 // to whole seconds so that members agree. A late member takes the term of its running cluster (0 if none)
 // instead, so that it does not depose the leader.
 func (m *Member) raiseTerm(running uint64) error {
 	term := uint64(max(0, cmp.Or(m.o.Clock, node.SystemClock()).Wall().Unix())) * 1000
 	switch {
-	case m.config.ForceNewCluster && len(m.state.Members()) > 1:
+	case m.config.ForceNewCluster && len(m.state.Members()) > 1, m.marks.Recovery.ID != 0:
 		return replica.RaiseTerm(m.log, m.state, max(term, running))
 	case m.stored().ID != 0 && !m.hasRun():
 		return replica.RaiseTerm(m.log, m.state, cmp.Or(running, term))

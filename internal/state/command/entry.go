@@ -37,7 +37,9 @@ const (
 	KindFollow         Kind = 21 // a Follow
 	KindSourceMetadata Kind = 22 // a SourceMetadata
 
-	lastKind = KindSourceMetadata
+	KindRecovery Kind = 23 // a Recovery
+
+	lastKind = KindRecovery
 )
 
 var kindNames = [...]string{
@@ -63,6 +65,7 @@ var kindNames = [...]string{
 	KindReplay:          "replay",
 	KindFollow:          "follow",
 	KindSourceMetadata:  "beside",
+	KindRecovery:        "recovery",
 }
 
 func (k Kind) String() string {

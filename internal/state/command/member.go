@@ -28,7 +28,15 @@ const (
 	AddLearner    MemberOp = 2 // adds a member that receives the log but does not vote
 	PromoteMember MemberOp = 3 // makes a learner a voter
 	RemoveMember  MemberOp = 4
+
+	// These need machine.RolesVersion.
+	AddObserver  MemberOp = 5 // adds a learner that serves all requests and is not promoted
+	MakeObserver MemberOp = 6 // makes a voter or a learner an observer
+	MakeVoter    MemberOp = 7 // makes an observer or a learner a voter
 )
+
+// Adds reports whether the operation adds a member.
+func (op MemberOp) Adds() bool { return op == AddVoter || op == AddLearner || op == AddObserver }
 
 // MemberStep is one step of a MemberChange.
 type MemberStep struct {
@@ -37,7 +45,7 @@ type MemberStep struct {
 	PeerURLs []string // only for a member that is added
 }
 
-// MemberChange adds, promotes or removes members. Either all steps happen or none. It is the
+// MemberChange adds or removes members, or changes their roles. Either all steps happen or none. It is the
 // context of a change of Raft's configuration and never in an entry with other commands.
 type MemberChange struct{ Steps []MemberStep }
 
@@ -52,11 +60,22 @@ func (m *MemberChange) Check() error {
 	}
 	for i, s := range m.Steps {
 		twice := slices.ContainsFunc(m.Steps[:i], func(before MemberStep) bool { return before.ID == s.ID })
-		if s.Op < AddVoter || s.Op > RemoveMember || s.ID == 0 || twice {
+		if s.Op < AddVoter || s.Op > MakeVoter || s.ID == 0 || twice {
 			return ErrMemberChange
 		}
 	}
 	return nil
+}
+
+// UsesRoles reports whether a step needs machine.RolesVersion.
+func (m *MemberChange) UsesRoles() bool {
+	return slices.ContainsFunc(m.Steps, func(s MemberStep) bool { return s.Op >= AddObserver })
+}
+
+// Recovery completes "holdfast recover". It follows the entries that have removed all other members.
+type Recovery struct {
+	Revision ident.Revision // the store's revision afterwards; a store that has reached it does not change
+	Voters   []string       // the peer URLs whose next members vote; those at all others become observers
 }
 
 // AlarmAction has the numbers of the etcd API. AlarmGet is never proposed.
@@ -157,4 +176,17 @@ func AppendMemberChange(dst []byte, m *MemberChange) []byte { return encode(dst,
 // DecodeMemberChange reads what AppendMemberChange writes.
 func DecodeMemberChange(b []byte) (_ MemberChange, known bool, err error) {
 	return decode(b, (*MemberChange).fields)
+}
+
+func (r *Recovery) fields(c *coder) {
+	number(c, 1, &r.Revision)
+	texts(c, 2, &r.Voters)
+}
+
+// AppendRecovery appends the fields of r.
+func AppendRecovery(dst []byte, r *Recovery) []byte { return encode(dst, r.fields) }
+
+// DecodeRecovery reads what AppendRecovery writes.
+func DecodeRecovery(b []byte) (_ Recovery, known bool, err error) {
+	return decode(b, (*Recovery).fields)
 }

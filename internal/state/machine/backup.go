@@ -79,6 +79,13 @@ func (p *Pending) markBackup(mark command.BackupMark) error {
 	return nil
 }
 
+// forgetBackups deletes all marks.
+func (p *Pending) forgetBackups() {
+	p.machine.batch.Delete(backupsKey)
+	p.digest.numbers('b')
+	p.backups = new([]BackupMark)
+}
+
 // setBackups stores the marks in the machine. It also tells mvcc which history the next backups
 // need, so that compaction keeps it.
 func (m *Machine) setBackups(marks []BackupMark) {

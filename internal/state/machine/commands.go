@@ -126,6 +126,8 @@ func (p *Pending) dispatch(c *command.Command) (refused, err error) {
 		return runIfPermitted(p, c, command.DecodeFollow, p.follow)
 	case command.KindSourceMetadata:
 		return run(p, c, command.DecodeSourceMetadata, p.applySourceMetadata)
+	case command.KindRecovery:
+		return run(p, c, command.DecodeRecovery, p.completeRecovery)
 	case command.KindNotices: // they change nothing; the changelog record of this entry holds them
 		p.writer.BeginCommand()
 		return nil, nil

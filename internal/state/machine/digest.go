@@ -48,6 +48,10 @@ import (
 //
 //	the migration state     'F' | its record, empty if it was deleted
 //
+// From machine version 7 on there is also
+//
+//	the marks of all backups were deleted   'b'
+//
 // Numbers are 8 bytes, big endian. A key, a value or a record is written as its length, which is such a number, and its
 // bytes. Elapsed is the cluster time after the entry. The digest covers nothing else: no replies, no encoding made by a
 // library, and nothing that a member deletes on its own, such as compacted versions.

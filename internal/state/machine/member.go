@@ -51,6 +51,9 @@ func (p *Pending) configure(at ident.Position, cs *raftpb.ConfState, context []b
 		if err := requireKnown(whole && change.Check() == nil, err); err != nil {
 			return err
 		}
+		if change.UsesRoles() && version.Number < RolesVersion {
+			return fmt.Errorf("%w: machine version %d has no observers", ErrUnknownEntry, version.Number)
+		}
 		origin = &c.Origin
 		after.Elapsed = max(after.Elapsed, p.entry.Elapsed)
 	}
@@ -113,12 +116,19 @@ func (p *Pending) changeMember(id ident.MemberID, set func(*member.Member)) erro
 	}
 	now := members[i]
 	if set(&now); !now.Equal(members[i]) {
-		p.members = new(p.setMember(slices.Clone(members), now))
+		p.setMembers([]member.Member{now})
 	}
 	if r := &p.executor; r.wantResponse {
 		r.body = appendMembers(r.body, *p.members, p.confState)
 	}
 	return nil
+}
+
+// setMembers writes the changed records, and replaces the published list if there are any.
+func (p *Pending) setMembers(changed []member.Member) {
+	for _, m := range changed {
+		p.members = new(p.setMember(slices.Clone(*p.members), m))
+	}
 }
 
 // setMember writes a record to the batch and returns members with that record in it. It may change members in place.
@@ -171,3 +181,19 @@ func appendMembers(dst []byte, members []member.Member, cs *raftpb.ConfState) []
 // AllMembers returns the current and the removed members, ordered by id. Any goroutine may call it. The caller must not
 // change the result. After a change of any member, AllMembers returns a new slice.
 func (m *Machine) AllMembers() []member.Member { return *m.members.Load() }
+
+// Member returns the record of a current or removed member. Any goroutine may call it.
+func (m *Machine) Member(id ident.MemberID) (_ member.Member, found bool) {
+	members := m.AllMembers()
+	i, found := slices.BinarySearchFunc(members, id, byMemberID)
+	if !found {
+		return member.Member{}, false
+	}
+	return members[i], true
+}
+
+// IsObserver reports whether a member has the role observer. Any goroutine may call it.
+func (m *Machine) IsObserver(id ident.MemberID) bool {
+	one, _ := m.Member(id)
+	return one.Observer
+}

@@ -295,6 +295,12 @@ func (p *Pending) Size() int { return p.machine.batch.Size() }
 // Applied returns the applied record after the last whole entry.
 func (p *Pending) Applied() store.Applied { return p.applied }
 
+// Members returns the current members after the last whole entry.
+func (p *Pending) Members() []member.Member { return withoutRemoved(*p.members) }
+
+// Following returns the migration state after the last whole entry.
+func (p *Pending) Following() *Following { return p.following }
+
 // RevisionTime is the revision after an entry, and the time of the entry by the clock of its
 // leader, in Unix nanoseconds.
 type RevisionTime struct {

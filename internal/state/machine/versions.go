@@ -65,6 +65,15 @@ var Versions = append([]Version{
 		Packs:     true,
 		Blobs:     true,
 	},
+	{
+		Number:    7,
+		Kinds:     recoveryKinds,
+		Digest:    "xxhash64 chain 1 with notes, following and recoveries",
+		Changelog: true,
+		Order:     true,
+		Packs:     true,
+		Blobs:     true,
+	},
 }, next()...)
 
 // withNext is set by the linker for the test of upgrades, which needs a build with one more version.
@@ -76,7 +85,8 @@ func next() []Version {
 	if withNext == "" {
 		return nil
 	}
-	return []Version{{Number: 7, Kinds: followKinds, Digest: "xxhash64 chain 1 with notes, following and seed 7", Changelog: true, Order: true, Packs: true, Blobs: true, seed: 7}}
+	return []Version{{Number: 8, Kinds: recoveryKinds, Digest: "that of version 7 with seed 8",
+		Changelog: true, Order: true, Packs: true, Blobs: true, seed: 8}}
 }
 
 // firstKinds are the commands of version 1.
@@ -94,9 +104,13 @@ var secondKinds = append(firstKinds[:len(firstKinds):len(firstKinds)], command.K
 // followKinds are the commands of version 4.
 var followKinds = append(secondKinds[:len(secondKinds):len(secondKinds)], command.KindReplay, command.KindFollow, command.KindSourceMetadata)
 
+// recoveryKinds are the commands of version 7.
+var recoveryKinds = append(slices.Clip(followKinds), command.KindRecovery)
+
 const (
 	ChangelogVersion = 2 // the first version that makes changelog records
 	FollowVersion    = 4 // the first version that follows other stores
+	RolesVersion     = 7 // the first version that has observers and recoveries
 )
 
 // Oldest returns the oldest version that this program supports. The first store of a new cluster has it, so that

@@ -22,6 +22,7 @@ type Peer struct {
 	Connected   bool        // there is a connection
 	Healthy     bool        // the connection has lasted for HealthInterval
 	Match       ident.Index // last entry of the leader's log that the member is known to have
+	KeepsUp     bool        // it serves clients, and has lately applied all that the leader had
 	Quarantined bool        // the member's state is known to be wrong, and it must fetch another's
 }
 
@@ -51,13 +52,18 @@ func Check(change command.MemberChange, members []Member, cs *raftpb.ConfState, 
 		i := slices.IndexFunc(members, func(m Member) bool { return m.ID == s.ID })
 		var err error
 		switch s.Op {
-		case command.AddVoter, command.AddLearner:
+		case command.AddVoter, command.AddLearner, command.AddObserver:
 			err = checkAdd(s, members, i, &a)
-			members = append(members, Member{ID: s.ID, PeerURLs: s.PeerURLs, Learner: s.Op == command.AddLearner})
-		case command.PromoteMember:
-			if err = checkPromote(s.ID, members, i, &a); err == nil {
+			members = append(members, Member{ID: s.ID, PeerURLs: s.PeerURLs,
+				Learner: s.Op != command.AddVoter, Observer: s.Op == command.AddObserver})
+		case command.PromoteMember, command.MakeVoter:
+			if err = checkPromote(s, members, i, &a); err == nil {
 				// A learner that is in sync has started, even if its name is not recorded yet.
 				members[i].Learner, members[i].Name = false, cmp.Or(members[i].Name, "started")
+			}
+		case command.MakeObserver: // for the majority, a voter that loses its vote is like one that is removed
+			if err = checkRemove(s.ID, members, i, &a); err == nil {
+				members[i].Learner, members[i].Observer = true, true
 			}
 		case command.RemoveMember:
 			if err = checkRemove(s.ID, members, i, &a); err == nil {
@@ -98,7 +104,7 @@ func checkAdd(s command.MemberStep, members []Member, at int, a *Activity) error
 		// The new voter counts as unhealthy, except in a cluster of one. A learner does not change
 		// the majority, so only the current one must be healthy.
 		after := voters + 1
-		if s.Op == command.AddLearner {
+		if s.Op != command.AddVoter {
 			after = voters
 		}
 		if voters > 1 && healthy < majority(after) {
@@ -116,7 +122,7 @@ func checkAdd(s command.MemberStep, members []Member, at int, a *Activity) error
 	if s.Op == command.AddLearner {
 		learners := 0
 		for _, m := range members {
-			if m.Learner && !m.Removed {
+			if m.Learner && !m.Observer && !m.Removed {
 				learners++
 			}
 		}
@@ -130,11 +136,16 @@ func checkAdd(s command.MemberStep, members []Member, at int, a *Activity) error
 // checkPromote returns why the learner may not become a voter, or nil. It must be connected and have readyPercent of
 // the leader's log. With Strict, a majority of the voters must have started afterwards. at is its place in members, or
 // -1.
-func checkPromote(id ident.MemberID, members []Member, at int, a *Activity) error {
-	peer, known := a.Peers[id]
+func checkPromote(s command.MemberStep, members []Member, at int, a *Activity) error {
+	peer, known := a.Peers[s.ID]
 	switch {
 	case !known:
 		return ErrIDNotFound
+	case s.Op == command.PromoteMember && at >= 0 && members[at].Observer:
+		return ErrObserver
+	case s.Op == command.MakeVoter && !peer.KeepsUp:
+		// In an old cluster, the last tenth of the log is hours of writes. Commits would wait until it has them.
+		return ErrLearnerNotReady
 	case !peer.Connected || peer.Match*100 < a.Peers[a.Leader].Match*readyPercent:
 		return ErrLearnerNotReady
 	}

@@ -31,9 +31,9 @@ func Proposal(change command.MemberChange, context []byte) *raftpb.ConfChangeV2 
 	for _, s := range change.Steps {
 		single := &raftpb.ConfChangeSingle{NodeId: new(uint64(s.ID))}
 		switch s.Op {
-		case command.AddVoter, command.PromoteMember:
+		case command.AddVoter, command.PromoteMember, command.MakeVoter:
 			single.Type = raftpb.ConfChangeAddNode.Enum()
-		case command.AddLearner:
+		case command.AddLearner, command.AddObserver, command.MakeObserver:
 			single.Type = raftpb.ConfChangeAddLearnerNode.Enum()
 		case command.RemoveMember:
 			single.Type = raftpb.ConfChangeRemoveNode.Enum()
@@ -50,23 +50,35 @@ func Reconcile(members []Member, change command.MemberChange, cs *raftpb.ConfSta
 	named := func(id ident.MemberID, lists ...[]uint64) bool {
 		return slices.ContainsFunc(lists, func(list []uint64) bool { return slices.Contains(list, uint64(id)) })
 	}
-	for _, m := range members {
+	after := slices.Clone(members)
+	for i, m := range members {
 		if m.Removed {
 			continue
 		}
-		now := m
+		now := &after[i]
 		now.Removed = !named(m.ID, cs.GetVoters(), cs.GetLearners(), cs.GetVotersOutgoing(), cs.GetLearnersNext())
 		now.Learner = !now.Removed && named(m.ID, cs.GetLearners(), cs.GetLearnersNext())
-		if !now.Equal(m) {
+		if now.Removed {
+			passRoleOn(after, *now)
+			continue
+		}
+		made := slices.ContainsFunc(change.Steps, func(s command.MemberStep) bool {
+			return s.ID == m.ID && s.Op == command.MakeObserver
+		})
+		now.Observer = now.Learner && (m.Observer || made)
+	}
+	for i, now := range after {
+		if !now.Equal(members[i]) {
 			changed = append(changed, now)
 		}
 	}
 	for _, s := range change.Steps {
-		if s.Op != command.AddVoter && s.Op != command.AddLearner ||
-			slices.ContainsFunc(members, func(m Member) bool { return m.ID == s.ID }) {
+		if !s.Op.Adds() || slices.ContainsFunc(members, func(m Member) bool { return m.ID == s.ID }) {
 			continue
 		}
-		changed = append(changed, Member{ID: s.ID, PeerURLs: s.PeerURLs, Learner: named(s.ID, cs.GetLearners(), cs.GetLearnersNext())})
+		learner := named(s.ID, cs.GetLearners(), cs.GetLearnersNext())
+		changed = append(changed,
+			Member{ID: s.ID, PeerURLs: s.PeerURLs, Learner: learner, Observer: s.Op == command.AddObserver})
 	}
 	slices.SortFunc(changed, byID)
 	return changed

@@ -16,6 +16,8 @@ var (
 	ErrNotLearner = errors.New("can only promote a learner member")
 	// ErrLearnerNotReady means that the learner is too far behind the leader to be promoted.
 	ErrLearnerNotReady = errors.New("can only promote a learner member which is in sync with leader")
+	// ErrObserver means that etcd's API was asked to promote an observer. Tools that promote every learner must not.
+	ErrObserver = errors.New("the member is an observer: change its role with \"holdfast member roles\"")
 	// ErrTooManyLearners means that the cluster already has the largest number of learners.
 	ErrTooManyLearners = errors.New("too many learner members in cluster")
 	// ErrNotEnoughStarted means that too few voters for a majority would have started after the change.

@@ -10,6 +10,8 @@
 //  3. All members of a static bootstrap compute the same ids and the same records.
 //  4. The records follow the configuration. A member that is in none of its lists is removed, and
 //     a member that receives the log without a vote is a learner.
+//  5. The role of a peer URL is that of its current member, or else that of its last one. So all
+//     removed members with a common peer URL have the same role.
 //
 // # The records
 //
@@ -18,8 +20,8 @@
 //	                         next learners | crc32c (4 BE)
 //
 // A string is its length (uvarint) and its bytes. A list is its length (uvarint) and its elements. An id has 8 bytes,
-// big endian. The flags of a member are 1 for a learner and 2 for a removed member. The flag 1 of a configuration means
-// that Raft leaves a joint configuration by itself. The checksum covers all bytes before it.
+// big endian. The flags of a member are 1 for a learner, 2 for a removed member and 4 for an observer. The flag 1 of a
+// configuration means that Raft leaves a joint configuration by itself. The checksum covers all bytes before it.
 //
 // # Use
 //
@@ -41,11 +43,12 @@ type Member struct {
 	PeerURLs   []string // URLs for the other members
 	ClientURLs []string // URLs for clients; empty until the member has started
 	Learner    bool     // receives the log and does not vote
+	Observer   bool     // a learner that serves all requests and is not promoted; it stays set after a removal
 	Removed    bool     // not in the cluster any more; its id is never used again
 }
 
 // Equal reports whether m and o are equal.
 func (m Member) Equal(o Member) bool {
-	return m.ID == o.ID && m.Name == o.Name && m.Learner == o.Learner && m.Removed == o.Removed &&
-		slices.Equal(m.PeerURLs, o.PeerURLs) && slices.Equal(m.ClientURLs, o.ClientURLs)
+	return m.ID == o.ID && m.Name == o.Name && m.Learner == o.Learner && m.Observer == o.Observer &&
+		m.Removed == o.Removed && slices.Equal(m.PeerURLs, o.PeerURLs) && slices.Equal(m.ClientURLs, o.ClientURLs)
 }

@@ -17,6 +17,7 @@ const recordVersion = 1
 const (
 	flagLearner   = 1
 	flagRemoved   = 2
+	flagObserver  = 4
 	flagAutoLeave = 1
 )
 
@@ -38,6 +39,9 @@ func Encode(m Member) []byte {
 	if m.Removed {
 		flags |= flagRemoved
 	}
+	if m.Observer {
+		flags |= flagObserver
+	}
 	b := []byte{recordVersion, flags}
 	b = codec.AppendSpan(b, m.Name)
 	b = appendStrings(b, m.PeerURLs)
@@ -51,11 +55,12 @@ func Decode(id ident.MemberID, b []byte) (Member, error) {
 	if err != nil {
 		return Member{}, fmt.Errorf("member %v: %w", id, err)
 	}
-	m := Member{ID: id, Learner: flags&flagLearner != 0, Removed: flags&flagRemoved != 0}
+	m := Member{ID: id, Learner: flags&flagLearner != 0, Observer: flags&flagObserver != 0,
+		Removed: flags&flagRemoved != 0}
 	m.Name = string(r.Span())
 	m.PeerURLs = readStrings(r)
 	m.ClientURLs = readStrings(r)
-	if flags&^(flagLearner|flagRemoved) != 0 || !r.Done() {
+	if flags&^(flagLearner|flagRemoved|flagObserver) != 0 || !r.Done() {
 		return Member{}, fmt.Errorf("member %v: %w", id, ErrRecord)
 	}
 	return m, nil

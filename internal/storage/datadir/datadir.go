@@ -11,6 +11,9 @@
 //	INITIALISING   only during the creation: what to remove if it is interrupted
 //	RESTORING      only during a restore, or after an interrupted one: a member does not start
 //	RESTORED       only if a restore has made the directory
+//	RECOVERING     from "holdfast recover" until the next start has completed it: the plan
+//	RECOVERED      only in a cluster that was recovered: which history the directory has (ident.Lineage)
+//	REPLACED       only if a recovery elsewhere has replaced that history: the lineage of the recovered cluster
 //	UNSYNCED       from a start with Options.NoSync until one without it has synced all files
 //	FORCED         from the start with which the member became a cluster of its own until the next normal start
 //	QUARANTINE     only while the current store is known to be wrong, with the reason (see Quarantine)
@@ -140,7 +143,7 @@ const (
 
 // sealedNames are the text files of the directory. Each is written through a temporary file.
 var sealedNames = []string{formatName, keysName, storeName, markerName, restoringName, forcedName, quarantineName, incarnationsName, disownedName, newClusterName, walDirName,
-	divergedName, noSpaceName, restoredName, unsyncedName,
+	divergedName, noSpaceName, restoredName, unsyncedName, recoveringName, recoveredName, ReplacedName,
 	pledgeName, WitnessName, RefusalName, servedName, removingName, memberName}
 
 // Options are the settings for opening a directory.

@@ -33,7 +33,7 @@ func (d *Dir) Init(id ident.Identity, name string, makeBoth func(logDir, storeDi
 	}
 	// If somebody has removed only the data, these files are not about the new member.
 	stale := []string{disownedName, divergedName, RefusalName, servedName, incarnationsName, newClusterName, walDirName,
-		restoredName}
+		restoredName, recoveringName, recoveredName, ReplacedName}
 	if err := d.removeMarks(stale...); err != nil {
 		return err
 	}

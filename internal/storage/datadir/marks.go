@@ -1,5 +1,7 @@
 package datadir
 
+import "holdfast/internal/lib/ident"
+
 // Marks has the contents of the optional files that affect the start of a member.
 type Marks struct {
 	Quarantine    Quarantine // the zero value if the store is not in quarantine
@@ -7,11 +9,15 @@ type Marks struct {
 	Divergence    string     // the proof that a leader lacks entries that the member has committed, or ""
 	NewCluster    uint32     // version of the state machine with which a new cluster must begin, or 0
 	Restored      bool       // see Dir.Restored
+
+	Lineage    ident.Lineage
+	ReplacedBy ident.Lineage // see Dir.SetReplacedBy
+	Recovery   RecoveryPlan
 }
 
-// Marks reads the files DISOWNED, QUARANTINE, DIVERGED, NOSPACE, RESTORED and NEW. An error means that the member
-// must not start: one of them is damaged or unreadable, the log is that of another directory, or the cluster
-// refuses the directory (ErrDisowned).
+// Marks reads the file DISOWNED and the files of the fields of Marks. An error means that the member must not start:
+// one of them is damaged or unreadable, the log is that of another directory, or the cluster refuses the directory
+// (ErrDisowned).
 // The member's start and the checks of a stopped member all call it, so that they agree.
 func (d *Dir) Marks() (m Marks, err error) {
 	if err := d.CheckOwned(); err != nil {
@@ -30,6 +36,15 @@ func (d *Dir) Marks() (m Marks, err error) {
 		return Marks{}, err
 	}
 	if m.Restored, err = d.Restored(); err != nil {
+		return Marks{}, err
+	}
+	if m.Lineage, err = d.Lineage(); err != nil {
+		return Marks{}, err
+	}
+	if m.ReplacedBy, err = d.ReplacedBy(); err != nil {
+		return Marks{}, err
+	}
+	if m.Recovery, err = d.RecoveryPlan(); err != nil {
 		return Marks{}, err
 	}
 	m.NewCluster, err = d.NewCluster()

@@ -13,6 +13,7 @@ import (
 	"holdfast/internal/daemon/wiring"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/machine"
+	"holdfast/internal/state/member"
 	"holdfast/internal/storage/datadir"
 )
 
@@ -44,10 +45,10 @@ func setList(hosts, members []*host) {
 
 func (h *host) peerURL() string { return "http://" + h.name + h.w.domain + ":2380" }
 
-func (h *host) readList() ([]string, error) {
+func (h *host) readList() (member.List, error) {
 	h.listing.Lock()
 	defer h.listing.Unlock()
-	return h.listing.list, nil
+	return member.List{URLs: h.listing.list}, nil
 }
 
 // wipe ends the host's process and replaces its disk by an empty one.

@@ -160,6 +160,13 @@ var methods = map[command.Kind]string{
 	command.KindLeaseGrant: "LeaseGrant", command.KindLeaseRevoke: "LeaseRevoke", command.KindLeaseExpire: "LeaseExpire",
 	command.KindAuthenticate: "Authenticate", command.KindMemberPublish: "MemberPublish", command.KindMemberUpdate: "MemberUpdate",
 	command.KindMemberChange: "MemberChange", command.KindAlarm: "Alarm", command.KindVersionRaise: "VersionRaise",
+	command.KindRecovery: "Recovery",
+}
+
+var memberOps = map[command.MemberOp]string{
+	command.AddVoter: "add", command.AddLearner: "add_learner", command.PromoteMember: "promote",
+	command.RemoveMember: "remove", command.AddObserver: "add_observer", command.MakeObserver: "make_observer",
+	command.MakeVoter: "make_voter",
 }
 
 var authMethods = map[command.AuthOp]string{
@@ -197,10 +204,10 @@ func describe(c *changelog.Command, name func(ident.MemberID) string) (method, r
 		}
 	case command.KindMemberChange:
 		if r, _, err := command.DecodeMemberChange(c.Request); err == nil {
-			steps := map[command.MemberOp]string{command.AddVoter: "add", command.AddLearner: "add_learner", command.PromoteMember: "promote", command.RemoveMember: "remove"}
 			var list []string
 			for _, s := range r.Steps {
-				list = append(list, strings.TrimSuffix(fmt.Sprintf("%s:%v %q", steps[s.Op], s.ID, s.PeerURLs), " []"))
+				step := fmt.Sprintf("%s:%v %q", memberOps[s.Op], s.ID, s.PeerURLs)
+				list = append(list, strings.TrimSuffix(step, " []"))
 			}
 			request = strings.Join(list, " ")
 		}
@@ -212,6 +219,10 @@ func describe(c *changelog.Command, name func(ident.MemberID) string) (method, r
 	case command.KindVersionRaise:
 		if r, _, err := command.DecodeVersionRaise(c.Request); err == nil {
 			request = fmt.Sprintf("version:%d", r.Version)
+		}
+	case command.KindRecovery:
+		if r, _, err := command.DecodeRecovery(c.Request); err == nil {
+			request = fmt.Sprintf("revision:%d voters:%q", r.Revision, r.Voters)
 		}
 	case command.KindFollow:
 		if r, _, err := command.DecodeFollow(c.Request); err == nil {

@@ -228,6 +228,10 @@ func candidates(all []Summary, want RecoveryTarget) []Summary {
 			return s.Last < want.Revision
 		}
 		replaced := slices.ContainsFunc(begun, func(later Summary) bool {
+			// The site that a recovery has replaced may begin timelines too. It has the same id, but lower revisions.
+			if later.Cluster != 0 && later.Cluster == s.Cluster && s.Revision-later.Last >= DefaultRevisionBump/2 {
+				return false
+			}
 			return later.Began.After(s.End) && later.Timeline.Folder != s.Parent && (want.Time.IsZero() || !later.setBack)
 		})
 		return !s.End.IsZero() && (replaced || !want.Time.IsZero() && want.Time.Sub(s.End) > ProgressInterval+progressSlack)

@@ -11,6 +11,7 @@ import (
 	"holdfast/internal/feature/recovery/archive"
 	"holdfast/internal/feature/recovery/objstore"
 	"holdfast/internal/lib/codec"
+	"holdfast/internal/lib/ident"
 	"holdfast/internal/storage/store"
 )
 
@@ -35,6 +36,20 @@ var abandonKey = store.LocalKey("archive-leave")
 // AbandonTimeline makes the member of a store begin a new timeline when it next leads, because the cluster that wrote the old one may still run.
 func AbandonTimeline(db *store.DB) error {
 	return updateLocal(func() error { return errors.Join(db.Set(abandonKey, nil, pebble.NoSync), db.Flush()) })
+}
+
+// MarkRecovered records that a store shares the timeline that it has last seen only up to a revision. The next timeline
+// then tells that, as after a restore. So nobody takes the later revisions of the old one for this cluster's past.
+func MarkRecovered(db *store.DB, revision ident.Revision) error {
+	value, _, err := store.Get(db.DB, recordKey, "read the archive's position")
+	folder, _ := decodeLocalRecord(value)
+	if err != nil || folder == "" {
+		return err
+	}
+	return updateLocal(func() error {
+		return errors.Join(db.Set(archive.RestoredKey, []byte(folder), pebble.NoSync),
+			db.Set(archive.RestoredRevisionKey, fmt.Appendf(nil, "%d", revision), pebble.NoSync), db.Flush())
+	})
 }
 
 // updateLocal runs do, which writes local records, and converts a failure of the store to an error.
@@ -88,13 +103,21 @@ func (a *Archiver) saveFolder(folder string, version byte) error {
 // savedFolder returns the folder that saveTimeline has recorded for this location, or "". A damaged record counts as none.
 func (a *Archiver) savedFolder() (string, error) {
 	value, _, err := a.readLocal(recordKey)
+	if folder, location := decodeLocalRecord(value); location == a.Location {
+		return folder, err
+	}
+	return "", err
+}
+
+// decodeLocalRecord reads the record that saveFolder writes. Both results are empty if it is missing or damaged.
+func decodeLocalRecord(value []byte) (folder, location string) {
 	value, _ = codec.Unseal(value) // if the checksum is wrong, the first read fails
 	in := codec.NewReader(value)
-	version, folder, location := in.Byte(), in.Bytes(uint64(in.Byte())), in.Rest()
-	if in.Failed || version != plainRecord && version != encryptedRecord || string(location) != a.Location {
-		return "", err
+	version, name, place := in.Byte(), in.Bytes(uint64(in.Byte())), in.Rest()
+	if in.Failed || version != plainRecord && version != encryptedRecord {
+		return "", ""
 	}
-	return string(folder), nil
+	return string(name), string(place)
 }
 
 // checkMounted refuses to begin a new timeline where this member, or else another, has seen one that is gone: a

@@ -1,0 +1,104 @@
+package survey
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"holdfast/internal/lib/ident"
+	"holdfast/internal/storage/datadir"
+)
+
+// This file has the rules V6 and V7, for "holdfast recover". docs/dev/design/0023-sites.md gives the reasons.
+
+// Known returns the incarnation of the member, and those that it has met.
+func (i *Identity) Known() []uint64 {
+	known := []uint64{uint64(i.Incarnation)}
+	for _, incarnation := range i.Met {
+		known = append(known, uint64(incarnation))
+	}
+	slices.Sort(known)
+	return known
+}
+
+// isReplacedBy reports whether a recovery in a lineage of a cluster has replaced the history of this member.
+func (i *Identity) isReplacedBy(cluster ID, l ident.Lineage) bool {
+	return i.Cluster == cluster && l.Replaces(i.Lineage, i.Known())
+}
+
+// ReplacedIn returns the lineage of a running member whose recovery has replaced the history of this one.
+func (i *Identity) ReplacedIn(answers []Answer) (_ ident.Lineage, replaced bool) {
+	for _, a := range answers {
+		if a.Err == nil && a.Member != 0 && i.isReplacedBy(a.Cluster, a.Lineage) {
+			return a.Lineage, true
+		}
+	}
+	return ident.Lineage{}, false
+}
+
+func (d *Directory) isReplaced() bool { return d.ReplacedBy.Last() != 0 }
+
+// newest returns the latest lineage of its cluster that the directory knows.
+func (d *Directory) newest() ident.Lineage {
+	if d.isReplaced() {
+		return d.ReplacedBy
+	}
+	return d.Lineage
+}
+
+func (d *Directory) replacement() string {
+	return fmt.Sprintf("\"holdfast recover\" at another member has replaced the history in %s (only if all recovered "+
+		"members are gone for good, remove the file %s from the directories of the others)", d.Path, datadir.ReplacedName)
+}
+
+var errReplaced = errors.New("it still has the history that a recovery has replaced")
+
+// withoutReplaced turns the answers from a replaced history into errors. So that history neither stops nor admits this
+// member, and its members do not count as empty either.
+func (d *Directory) withoutReplaced(answers []Answer) []Answer {
+	current := slices.Clone(answers)
+	for i, a := range answers {
+		if _, replaced := a.ReplacedIn(answers); a.Err == nil && (replaced || a.isReplacedBy(d.Cluster, d.newest())) {
+			current[i] = Answer{From: a.From, Err: errReplaced}
+		}
+	}
+	return current
+}
+
+// Survivors returns the answers of the other running members that have the history of this directory.
+func (d *Directory) Survivors(answers []Answer) []Answer {
+	var survivors []Answer
+	for _, a := range answers {
+		again := slices.ContainsFunc(survivors, func(b Answer) bool { return b.Member == a.Member })
+		if a.Err == nil && a.Member != 0 && !again && together(d.Identity, a.Identity) {
+			survivors = append(survivors, a)
+		}
+	}
+	return survivors
+}
+
+// RecoveryObstacle returns why this directory must not begin a recovery, or "" (V7).
+func (d *Directory) RecoveryObstacle(s Settings, answers []Answer) string {
+	sameID := filter(s.withData(d.withoutReplaced(answers)), func(a Answer) bool { return a.Cluster == d.Cluster })
+	recovered := filter(sameID, func(a Answer) bool { return a.Last() != 0 && a.Last() != d.Last() })
+	forcing := filter(sameID, func(a Answer) bool { return a.Forces })
+	survivors := d.Survivors(sameID)
+	originals := filter(survivors, func(a Answer) bool { return a.Member == d.Member })
+	// This member would vote too if it ran. The others know best who the voters are, because they run.
+	withThis := append(slices.Clip(survivors), Answer{Status: Status{Identity: d.Identity}})
+	switch {
+	case len(recovered) > 0:
+		return fmt.Sprintf("the cluster has been recovered already, as %s shows", describe(recovered))
+	case d.isReplaced():
+		return d.replacement()
+	case len(forcing) > 0:
+		return fmt.Sprintf("%s is starting with a recovery or --force-new-cluster too", describe(forcing))
+	case len(originals) > 0:
+		return fmt.Sprintf("this directory is a copy, and its member runs at %s", describe(originals))
+	case hasMajority(survivors):
+		return fmt.Sprintf("a quorum of the cluster answers (%s)", describe(survivors))
+	case hasMajority(withThis):
+		return fmt.Sprintf("this member makes a quorum with those that answer (%s)", describe(survivors))
+	}
+	return ""
+}

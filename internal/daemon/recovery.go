@@ -1,0 +1,103 @@
+package daemon
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"time"
+
+	"go.uber.org/zap"
+
+	"holdfast/internal/cluster/survey"
+	"holdfast/internal/daemon/wiring"
+	"holdfast/internal/feature/recovery/takeover"
+	"holdfast/internal/lib/crypt"
+	"holdfast/internal/lib/directory"
+	"holdfast/internal/lib/shell"
+)
+
+// placeTimeout is how long "holdfast recover" waits to find its member in the list.
+const placeTimeout = 10 * time.Second
+
+// Survivor is a stopped member on which "holdfast recover" runs. Its directory stays locked until Close.
+type Survivor struct {
+	*wiring.Stopped
+	m *Member
+}
+
+// OpenSurvivor opens the data directory of a stopped member. c has the settings with which that member starts.
+func OpenSurvivor(ctx context.Context, c Config, o Options) (_ *Survivor, err error) {
+	if !c.ListsPeers() {
+		return nil, errors.New("a recovery needs the settings with which the member starts, and these have no " +
+			"--peers or --peers-file; a cluster without such a list is recovered with --force-new-cluster")
+	}
+	s := &Survivor{m: newMember(c, o)}
+	defer func() {
+		if err != nil {
+			s.Close()
+		}
+	}()
+	m := s.m
+	if err := m.checkRunsAsOwner(); err != nil {
+		return nil, err
+	}
+	if m.keys, err = crypt.Open(m.config.EncryptionKey, m.config.RecoveryKey); err != nil {
+		return nil, err
+	}
+	soon, cancel := context.WithTimeout(ctx, placeTimeout)
+	defer cancel()
+	if err := m.findPlace(soon); err != nil {
+		return nil, err
+	}
+	s.Stopped, err = wiring.OpenStopped(&m.config, wiring.Options{FS: m.fs, Logger: m.logger, Keys: m.keys,
+		Sizes: o.Sizes, Canceled: ctx.Err, Peers: m.place.list.List, ListedURL: m.place.url})
+	return s, err
+}
+
+// checkRunsAsOwner refuses to open the directory of another user, whose member could not use the new files.
+func (m *Member) checkRunsAsOwner() error {
+	owner, err := directory.Owner(m.config.DataDir)
+	if m.disk == nil || err != nil || owner == uint32(os.Geteuid()) {
+		return nil // opening reports a missing directory
+	}
+	name := directory.UserName(owner)
+	return fmt.Errorf("%s belongs to %s: run the command as that user, such as with \"%s\"",
+		m.config.DataDir, name, shell.Command("sudo", "-u", name))
+}
+
+// Propose asks the other members and the archive, and returns the plan that choice leads to, or why there is none.
+func (s *Survivor) Propose(ctx context.Context, choice takeover.Choice) (takeover.Proposal, error) {
+	if err := s.m.certs.prepareForPeers(); err != nil {
+		return takeover.Proposal{}, err
+	}
+	facts, err := s.Examine(ctx, s.m.surveyClient())
+	if err != nil {
+		return takeover.Proposal{}, err
+	}
+	return takeover.Decide(facts, choice)
+}
+
+// Close unlocks the directory.
+func (s *Survivor) Close() {
+	if s.Stopped != nil {
+		s.Stopped.Close()
+	}
+	s.m.shutdown(nil)
+}
+
+// stopIfReplaced stops this member if one of the answers comes from a recovery that has replaced its history.
+func (m *Member) stopIfReplaced(answers ...survey.Answer) {
+	own := survey.StatusOf(m.node, m.transport.Met)
+	by, replaced := own.ReplacedIn(answers)
+	if !replaced {
+		return
+	}
+	// The member stops first, because the disk may be slow, and each write that it acknowledges now is lost. The caller
+	// is one of its tasks or belongs to its transport, so the directory stays open until this returns.
+	m.node.Fail(fmt.Errorf("%w, because \"holdfast recover\" at another member has replaced its history", ErrRemoved))
+	if err := m.node.Stores.Locked(func() error { return m.core.Dir().SetReplacedBy(by) }); err != nil {
+		m.logger.Error("could not record that a recovery has replaced this member's history; "+
+			"the next start must learn it from a peer again", zap.Error(err))
+	}
+}

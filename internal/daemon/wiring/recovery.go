@@ -1,0 +1,92 @@
+package wiring
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+
+	"go.uber.org/zap"
+
+	"holdfast/internal/cluster/node"
+	"holdfast/internal/cluster/survey"
+	"holdfast/internal/feature/recovery/archiver"
+	"holdfast/internal/lib/event"
+	"holdfast/internal/state/command"
+	"holdfast/internal/state/machine"
+)
+
+// The start completes the plan of "holdfast recover" in three durable steps: it records the new lineage, appends the
+// entries, and removes the plan. Before the first step the plan can be canceled. After it, every start repeats the
+// rest. No client is served before the last step, so a repetition never meets a later write.
+
+// recoveryWaits reports whether there is a plan whose first step has not been taken.
+func (m *Member) recoveryWaits() bool {
+	return m.marks.Recovery.ID != 0 && m.marks.Recovery.ID != m.marks.Lineage.Last()
+}
+
+// checkRecoveryPlan refuses a start that cannot complete the plan as the operator has confirmed it.
+func (m *Member) checkRecoveryPlan() error {
+	switch {
+	case m.marks.Recovery.ID == 0:
+		return nil
+	case m.config.ForceNewCluster:
+		return errors.New("this start completes \"holdfast recover\": leave --force-new-cluster out")
+	case !m.recoveryWaits():
+		return nil
+	case m.log.Last() != m.marks.Recovery.Last: // a release that does not know the plan has ignored it
+		canceled := errors.New("the planned recovery is canceled, and nothing was changed, because the member has run " +
+			"since it was planned. The next start is an ordinary one")
+		return errors.Join(canceled, m.dir.EndRecoveryPlan())
+	case m.o.Peers == nil:
+		return errors.New("this start completes \"holdfast recover\", which needs the member's --peers or " +
+			"--peers-file; \"holdfast recover --cancel\" withdraws the plan")
+	}
+	return nil
+}
+
+// completeRecovery carries out the plan, if there is one. The survey has found no obstacle.
+func (m *Member) completeRecovery() error {
+	plan := m.marks.Recovery
+	if plan.ID == 0 {
+		return nil
+	}
+	if m.recoveryWaits() {
+		d, err := survey.Read(m.dir, nil, false)
+		if err != nil {
+			return err
+		}
+		lineage := m.marks.Lineage.Then(plan.ID, d.Known())
+		if err := m.dir.SetLineage(lineage); err != nil {
+			return err
+		}
+		m.marks.Lineage = lineage
+	}
+	if err := archiver.MarkRecovered(m.db, plan.From); err != nil {
+		return err
+	}
+	// A version applies from the next entry on, so the two commands need two entries.
+	raise := command.AppendVersionRaise(nil, &command.VersionRaise{Version: machine.RolesVersion})
+	recovery := command.AppendRecovery(nil, &command.Recovery{Revision: plan.To, Voters: plan.Voters})
+	removed, err := m.isolate(m.ownEntry(command.KindVersionRaise, raise), m.ownEntry(command.KindRecovery, recovery))
+	if err != nil {
+		return err
+	}
+	if err := m.dir.EndRecoveryPlan(); err != nil {
+		return err
+	}
+	m.o.Logger.Warn("recovered the cluster from this member; writes that had not reached it are lost",
+		zap.Int64("last-revision", int64(plan.From)), zap.Int64("revision", int64(plan.To)),
+		zap.Strings("voters", plan.Voters), zap.Stringers("removed", removed))
+	m.o.Events.Send(event.Event{Kind: event.Restored, Subject: fmt.Sprintf("recovery %x", plan.ID),
+		What: event.Textf("the cluster was recovered from %s at revision %d, and continued at revision %d",
+			m.config.Name, plan.From, plan.To)})
+	return nil
+}
+
+// ownEntry returns the data of an entry with one command of this member. It has no cluster time, so that stays.
+func (m *Member) ownEntry(kind command.Kind, payload []byte) []byte {
+	c := command.Command{Kind: kind, AuthRevision: command.ByMember, Payload: payload,
+		Origin: command.Origin{Member: m.dir.Identity().Member}}
+	wall := cmp.Or(m.o.Clock, node.SystemClock()).Wall()
+	return command.AppendEntry(nil, &command.Entry{Wall: wall.UnixNano(), Commands: []command.Command{c}})
+}

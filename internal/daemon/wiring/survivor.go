@@ -1,0 +1,133 @@
+package wiring
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+
+	"holdfast/internal/cluster/replica"
+	"holdfast/internal/cluster/survey"
+	"holdfast/internal/config"
+	"holdfast/internal/feature/recovery/archive"
+	"holdfast/internal/feature/recovery/takeover"
+	"holdfast/internal/lib/ident"
+	"holdfast/internal/storage/datadir"
+)
+
+// Stopped is the data directory of a member that does not run, for "holdfast recover". It stays locked until Close.
+type Stopped struct{ m *Member }
+
+// OpenStopped opens the data directory of c. o needs FS, Logger and Keys. It creates no member.
+func OpenStopped(c *config.Config, o Options) (*Stopped, error) {
+	o.Sizes.SpillBytes, o.ManualCompactions = math.MaxInt, true // see replica.Preview
+	m := newMember(c, o)
+	// Opening would create a missing directory, and a mistyped path must leave nothing behind.
+	_, err := o.FS.Stat(c.DataDir)
+	if err == nil {
+		err = m.openDir()
+	}
+	if err == nil && m.dir.Fresh() {
+		err = fmt.Errorf("%s has no member: check --data-dir", c.DataDir)
+	}
+	if err != nil {
+		m.Close(false)
+		return nil, err
+	}
+	return &Stopped{m}, nil
+}
+
+// Close unlocks the directory.
+func (s *Stopped) Close() { s.m.Close(false) }
+
+// Examine collects what a recovery from this member would keep and lose. It opens the store and the log as a start
+// does, but changes neither the member's state nor its plan. It may be called once.
+func (s *Stopped) Examine(ctx context.Context, network survey.Network) (f takeover.Facts, err error) {
+	m := s.m
+	m.fitDisk()
+	if err := m.openData(); err != nil {
+		return f, err
+	}
+	if plan := m.marks.Recovery; plan.ID != 0 && !m.recoveryWaits() {
+		return f, errRecoveryBegun
+	}
+	if m.marks.Quarantine.Cause != "" {
+		return f, fmt.Errorf("%w (%s)", takeover.ErrQuarantined, m.marks.Quarantine.Cause)
+	}
+	end, err := replica.Preview(m.dir.Identity().Member, m.log, m.state)
+	if err != nil {
+		return f, err
+	}
+	f.Last, f.Applied, f.Following = m.log.Last(), end.Applied(), end.Following().State
+	if f.Directory, err = survey.Read(m.dir, end.Members(), m.hasRun()); err != nil {
+		return f, err
+	}
+	f.Directory.Recovers = true
+	list, err := m.o.Peers()
+	if err != nil {
+		return f, err
+	}
+	f.Settings = SettingsOf(m.config, nil, m.o.ListedURL)
+	f.Settings.Listed = true
+	f.Settings.Peers = slices.DeleteFunc(slices.Clone(list.URLs), func(url string) bool { return url == m.o.ListedURL })
+	f.Answers = survey.Ask(ctx, network, f.Directory, f.Settings)
+	if f.Archive = m.config.Archive; f.Archive != "" {
+		f.Archived, f.ArchiveErr = m.archivedRevision(ctx)
+	}
+	return f, ctx.Err() // a survey that was cut short has seen nothing
+}
+
+// archivedRevision returns the highest revision in the archive of this cluster, or of one that was made from it.
+func (m *Member) archivedRevision(ctx context.Context) (highest ident.Revision, err error) {
+	ctx, cancel := context.WithTimeout(ctx, archiveTimeout)
+	defer cancel()
+	place, err := m.openArchive()
+	if err != nil {
+		return 0, err
+	}
+	all, err := archive.Summarize(ctx, place, archive.NewKeys(m.o.Keys))
+	if err != nil {
+		return 0, err
+	}
+	for i, own := range all {
+		if own.Cluster != m.dir.Identity().Cluster {
+			continue
+		}
+		for _, related := range archive.Related(all, i) {
+			highest = max(highest, related.Last)
+		}
+	}
+	if highest == 0 { // a directory that is not mounted looks like that
+		return 0, errors.New("it has no files of this cluster")
+	}
+	return highest, nil
+}
+
+// Plan records the plan that the next start completes. It replaces one that has not begun.
+func (s *Stopped) Plan(plan datadir.RecoveryPlan) error {
+	plan.ID = max(1, randomNumber())
+	return s.m.dir.SetRecoveryPlan(plan)
+}
+
+var errRecoveryBegun = errors.New("an earlier recovery of this member has begun, and cannot be taken back: " +
+	"start the member, which completes it")
+
+// Cancel removes a plan that has not begun, and reports whether there was one.
+func (s *Stopped) Cancel() (found bool, err error) {
+	dir := s.m.dir
+	lineage, err := dir.Lineage()
+	if err != nil {
+		return false, err
+	}
+	plan, err := dir.RecoveryPlan()
+	damaged := errors.Is(err, datadir.ErrCorrupt)
+	switch {
+	case damaged && lineage.Last() == 0: // it cannot have begun
+	case err != nil || plan.ID == 0:
+		return false, err
+	case plan.ID == lineage.Last():
+		return false, errRecoveryBegun
+	}
+	return true, dir.EndRecoveryPlan()
+}

@@ -1,0 +1,191 @@
+// Package takeover decides whether a stopped member may take over a cluster that has lost its majority, and tells the
+// operator what that loses. It is the part of "holdfast recover" that touches no file and no network.
+//
+// Invariants:
+//
+//	K1  There is no plan while a quorum or another recovery answers (survey.V7). No option changes that.
+//	K2  There is no plan without Choice.DiscardNewer if another copy has more, or cannot tell whether it has.
+//	K3  The recovered revision is far above that of the member and that of the archive.
+//
+// Use: wiring.Stopped.Examine collects the Facts, Decide makes a Proposal of them, and the next start completes its
+// plan. docs/dev/design/0023-sites.md gives the reasons.
+package takeover
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"holdfast/internal/cluster/survey"
+	"holdfast/internal/feature/recovery/archive"
+	"holdfast/internal/lib/ident"
+	"holdfast/internal/lib/shell"
+	"holdfast/internal/state/machine"
+	"holdfast/internal/state/member"
+	"holdfast/internal/storage/datadir"
+	"holdfast/internal/storage/store"
+)
+
+// Facts are what a stopped member has, and what it can find out about the other copies.
+type Facts struct {
+	// The state after the last entry of the log, committed or not. Directory.Members is of that state too.
+	Last      ident.Position
+	Applied   store.Applied
+	Following machine.FollowState
+	Directory survey.Directory
+
+	Settings survey.Settings
+	Answers  []survey.Answer
+
+	Archive    string         // the location; "" without --archive
+	Archived   ident.Revision // the highest revision of the cluster there
+	ArchiveErr error          // why that is not known
+}
+
+// Choice is what the operator has decided.
+type Choice struct {
+	// Voters names the other members that survive. If it is nil, those that answer do.
+	Voters []string
+	// DiscardNewer accepts the loss of what only other copies have.
+	DiscardNewer bool
+}
+
+// Proposal is a plan, with what the operator must know before confirming it.
+type Proposal struct {
+	Plan datadir.RecoveryPlan // without an id
+
+	// Each has the names of members. This member is the first voter.
+	Voters, Observers, Unlisted, Answering, Silent []string
+	// Newer has a sentence for each copy that has more than this member, or may have.
+	Newer []string
+	// RaisesVersion says that members of releases up to 0.5.0 cannot rejoin.
+	RaisesVersion bool
+}
+
+// Refusals.
+var (
+	ErrQuarantined = errors.New("the store of this member is in quarantine: recover from another survivor, " +
+		"or restore the archive or a backup")
+	ErrNewer = errors.New("another copy may have newer data")
+)
+
+// Decide returns the proposal for a recovery, or why there must be none.
+func Decide(f Facts, c Choice) (p Proposal, err error) {
+	d := &f.Directory
+	isOwn := func(m member.Member) bool { return survey.ID(m.ID) == d.Member }
+	own := d.Members[slices.IndexFunc(d.Members, isOwn)] // replica.Preview has checked that it is a member
+	if err := f.refusal(own); err != nil {
+		return p, err
+	}
+	survivors := d.Survivors(f.Answers)
+	answers := func(m member.Member) bool {
+		return slices.ContainsFunc(survivors, func(a survey.Answer) bool { return a.Member == survey.ID(m.ID) })
+	}
+	if err := checkNames(c.Voters, d.Members); err != nil {
+		return p, err
+	}
+	p.Voters, p.Plan.Voters = []string{nameOf(own)}, slices.Clone(own.PeerURLs)
+	for _, m := range slices.DeleteFunc(slices.Clone(d.Members), isOwn) {
+		if answers(m) {
+			p.Answering = append(p.Answering, nameOf(m))
+		} else {
+			p.Silent = append(p.Silent, nameOf(m))
+		}
+		listed, chosen := m.In(f.Settings.Peers), slices.ContainsFunc(c.Voters, names(m))
+		switch {
+		case chosen && !listed:
+			return p, fmt.Errorf("--voters has %s, which could not rejoin, because it is not listed", nameOf(m))
+		case !listed:
+			p.Unlisted = append(p.Unlisted, nameOf(m))
+		case chosen, c.Voters == nil && answers(m):
+			p.Voters, p.Plan.Voters = append(p.Voters, nameOf(m)), append(p.Plan.Voters, m.PeerURLs...)
+		default:
+			p.Observers = append(p.Observers, nameOf(m))
+		}
+	}
+	for _, list := range [][]string{p.Voters[1:], p.Observers, p.Unlisted, p.Answering, p.Silent} {
+		slices.Sort(list)
+	}
+	from := f.Applied.Revision
+	p.Plan.Last, p.Plan.From, p.Plan.To = f.Last, from, from+ident.Revision(archive.BumpAbove(from, f.Archived))
+	p.RaisesVersion = f.Applied.MachineVersion < machine.RolesVersion
+	if p.Newer = f.newer(survivors); len(p.Newer) > 0 && !c.DiscardNewer {
+		return p, fmt.Errorf("%w:\n  %s\nUse that copy instead, or accept its loss with --discard-newer",
+			ErrNewer, strings.Join(p.Newer, "\n  "))
+	}
+	return p, nil
+}
+
+// refusal returns why no choice allows a recovery from this member, or nil.
+func (f *Facts) refusal(own member.Member) error {
+	d := &f.Directory
+	otherVoter := func(m member.Member) bool { return !m.Learner && m.ID != own.ID }
+	switch obstacle := d.RecoveryObstacle(f.Settings, f.Answers); {
+	case obstacle != "":
+		return fmt.Errorf("there is nothing to recover here, because %s", obstacle)
+	case !slices.ContainsFunc(d.Members, otherVoter):
+		return errors.New("there is nothing to recover, because this member is the only voter: start it")
+	case !own.In(f.Settings.URLs):
+		return fmt.Errorf("%s has the data of the member at %s, but this one is listed as %s: a recovery would stop "+
+			"that cluster, so it is not for copies", d.Path, shell.Text(own.PeerURLs[0]), f.Settings.URLs[0])
+	case f.Following == machine.Follows || f.Following == machine.Broken:
+		return errors.New("this cluster follows another one, which has all its data: " +
+			"start a new cluster with --follow instead")
+	case len(d.Recoveries) >= ident.MaxRecoveries:
+		return fmt.Errorf("the cluster has been recovered %d times, which is the limit: restore it instead",
+			ident.MaxRecoveries)
+	}
+	return nil
+}
+
+// newer returns a sentence for each copy that may have entries that this member lacks (K2).
+func (f *Facts) newer(survivors []survey.Answer) (sentences []string) {
+	for _, a := range survivors {
+		name := a.From
+		if i := slices.IndexFunc(a.Members, func(m survey.Member) bool { return m.ID == a.Member }); i >= 0 {
+			name = shell.Text(cmp.Or(a.Members[i].Name, name))
+		}
+		// This is Raft's order of logs. A longer log with an older last term has entries that were never committed.
+		order := cmp.Or(cmp.Compare(a.LastTerm, f.Last.Term), cmp.Compare(a.LastIndex, f.Last.Index))
+		switch {
+		case a.LastIndex == 0 && len(a.Members) > 0:
+			sentences = append(sentences, name+" runs an older release, which does not tell how far its log reaches.")
+		case order > 0:
+			sentences = append(sentences, fmt.Sprintf("The log of %s reaches entry %d, and that of this member "+
+				"entry %d. Stop %[1]s, and run \"holdfast recover\" there.", name, a.LastIndex, f.Last.Index))
+		}
+	}
+	switch {
+	case f.ArchiveErr != nil:
+		sentences = append(sentences, fmt.Sprintf("The archive %s cannot be compared: %v.", f.Archive, f.ArchiveErr))
+	case f.Archived > f.Applied.Revision:
+		sentences = append(sentences, fmt.Sprintf("The archive %s reaches revision %d, and this member revision %d. "+
+			"\"holdfast restore\" makes a new cluster of it.", f.Archive, f.Archived, f.Applied.Revision))
+	}
+	return sentences
+}
+
+// checkNames returns an error unless each text names exactly one member.
+func checkNames(texts []string, members []member.Member) error {
+	var all []string
+	for _, m := range members {
+		all = append(all, nameOf(m))
+	}
+	for _, text := range texts {
+		named := slices.DeleteFunc(slices.Clone(members), func(m member.Member) bool { return !names(m)(text) })
+		if len(named) != 1 {
+			return fmt.Errorf("--voters has %q, which names %d members; give the name or the id of one of %s",
+				text, len(named), strings.Join(all, ", "))
+		}
+	}
+	return nil
+}
+
+// names returns a function that reports whether a text is the name or the id of m.
+func names(m member.Member) func(text string) bool {
+	return func(text string) bool { return text != "" && text == m.Name || text == m.ID.String() }
+}
+
+func nameOf(m member.Member) string { return shell.Text(cmp.Or(m.Name, m.ID.String())) }
