@@ -3,6 +3,7 @@
 //	holdfast [serve] [flags]       a member; without a command it serves
 //	holdfast dev                   a whole cluster on this machine, for trying things out
 //	holdfast get | put | …         the client, as etcdctl
+//	holdfast recover               continues a cluster from one stopped survivor
 //	holdfast inspect wal | store   looks into the files of a stopped member
 //	holdfast doctor                says what is wrong with a cluster or a data directory, and what to do
 //
@@ -84,7 +85,7 @@ func rootCommand() *cobra.Command {
 		SilenceUsage:  true,
 		SilenceErrors: true,
 	}
-	root.AddCommand(serveCommand(), devCommand())
+	root.AddCommand(serveCommand(), devCommand(), recoverCommand())
 	root.AddCommand(proxies()...)
 	client.AddTo(root, version, admin.OpenArchive)
 	admin.AddTo(root)

@@ -16,7 +16,7 @@ var commandGroups = []struct {
 	{"Check a cluster:", []string{"status", "events", "doctor", "console", "top", "endpoint", "alarm",
 		"check", "inspect", "hashkv"}},
 	{"Maintain a cluster:", []string{"member", "move-leader", "upgrade", "downgrade", "compaction", "defrag"}},
-	{"Back up and restore:", []string{"backup", "archive", "restore", "snapshot"}},
+	{"Back up and restore:", []string{"backup", "archive", "restore", "recover", "snapshot"}},
 	{"Secure a cluster:", []string{"secret", "certificate", "key", "auth", "user", "role", "can", "audit"}},
 	{"Move from etcd:", []string{"follow", "verify", "import", "make-mirror", "migrate"}},
 	{"Run a proxy:", []string{"gateway", "grpc-proxy"}},

@@ -24,6 +24,7 @@ func MemberCommand(f *connect.Program) *cobra.Command {
 		Short: "List, add, remove, update and promote the members of the cluster",
 	}
 	cmd.AddCommand(memberAddCommand(f), memberListCommand(f), memberPromoteCommand(f), memberRemoveCommand(f), memberRepairCommand(f), memberReplaceCommand(f), memberUpdateCommand(f))
+	cmd.AddCommand(memberRolesCommand(f))
 	return cmd
 }
 

@@ -166,6 +166,9 @@ func (r *replacement) step(ctx context.Context, client *clientv3.Client, s membe
 	if err := r.validate(ctx, s); err != nil {
 		return false, err
 	}
+	if err := r.refuseObserver(ctx, client, s.old); err != nil {
+		return false, r.ignoreTransient(err)
+	}
 	switch {
 	case s.new == nil:
 		return false, r.ignoreTransient(r.add(ctx, client, s))
@@ -188,6 +191,22 @@ func (r *replacement) step(ctx context.Context, client *clientv3.Client, s membe
 	}
 	r.printOnce("Member %s (%x) runs; it gets the vote of %s (%x) when it has caught up.", s.new.Name, s.new.ID, r.old, s.old.ID)
 	return false, r.ignoreTransient(r.change(ctx, client, promoteStep(s.new.ID), removeStep(s.old.ID)))
+}
+
+// refuseObserver fails if the old member is an observer, because its replacement would become one voter too many.
+func (r *replacement) refuseObserver(ctx context.Context, client *clientv3.Client, old *etcdserverpb.Member) error {
+	if !old.GetIsLearner() {
+		return nil
+	}
+	members, err := readRoles(ctx, client, r.connector.Timeout)
+	if errors.Is(err, errNoRoles) {
+		return nil
+	}
+	if slices.ContainsFunc(members, func(m *holdfastpb.Member) bool { return m.Id == old.ID && m.IsObserver }) {
+		return cmdline.WithExitCode(cmdline.ExitFailed, fmt.Errorf("%s is an observer, and the new member would vote: "+
+			"change the list of --peers, or use member remove, member add --learner and member roles", r.old))
+	}
+	return err
 }
 
 // validate fails if neither member exists, the new name or peer URLs are taken, or a majority needs the old member.

@@ -1,0 +1,248 @@
+package members
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/connect"
+	"holdfast/internal/cli/output"
+	"holdfast/internal/cli/terminal"
+	"holdfast/internal/holdfastpb"
+	"holdfast/internal/lib/shell"
+	"holdfast/internal/lib/throttle"
+)
+
+func memberRolesCommand(f *connect.Program) *cobra.Command {
+	r := &roleChange{}
+	cmd := &cobra.Command{
+		Use:   "roles [--voters=NAME,NAME] [--observers=NAME,NAME]",
+		Short: "Show or change which members vote and which are observers",
+		Long: "Show or change the roles of the members. An observer serves all requests, but does not vote.\n\n" +
+			"A change needs a quorum, and loses no write. It first promotes the new voters, once they keep up with the\n" +
+			"leader. Then it moves leadership to one of the voters, and makes the others observers. The command may be\n" +
+			"stopped and run again at any moment.",
+		Example: "  member roles --voters=west1,west2,west3",
+		Args:    cmdline.Args(cobra.NoArgs, "member roles takes only flags, such as --voters=NAME,NAME,NAME"),
+	}
+	cmd.Flags().StringSliceVar(&r.voters, "voters", nil, "`names` or ids of all voters; the other voters become observers")
+	cmd.Flags().StringSliceVar(&r.observers, "observers", nil, "`names` or ids of members that become observers")
+	cmdline.DurationVar(cmd.Flags(), &r.wait, "wait", time.Minute, "time limit for the whole change; 0 means none")
+	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, _ []string) (err error) {
+		if r.voters != nil && len(r.voters) == 0 {
+			return cmdline.BadArguments("--voters is empty, but a cluster needs a voter")
+		}
+		if r.connector, err = f.Connector(cmd); err != nil {
+			return err
+		}
+		r.out = output.Prose(cmd)
+		members, err := r.run(cmd.Context())
+		if err != nil {
+			return err
+		}
+		return printRoles(cmd, members)
+	})
+	return cmd
+}
+
+// roleChange gives members their roles. It derives each step from the state of the cluster, so it can be repeated.
+type roleChange struct {
+	voters, observers []string // voters is nil if the voters that observers does not name stay
+	wait              time.Duration
+
+	connector *connect.Connector
+	out       io.Writer
+	lastLine  string
+}
+
+// rolePollInterval is the pause before a step is tried again.
+const rolePollInterval = 250 * time.Millisecond
+
+// run takes steps until the members have their roles, and returns the members.
+func (r *roleChange) run(ctx context.Context) ([]*holdfastpb.Member, error) {
+	client, err := r.connector.Open(r.connector.Spec.Endpoints...)
+	if err != nil {
+		return nil, err
+	}
+	defer client.Close()
+	deadline := time.Now().Add(r.wait)
+	for begun := false; ; {
+		var steps []*holdfastpb.Step
+		members, err := readRoles(ctx, client, r.connector.Timeout)
+		if err == nil {
+			if steps, err = r.nextSteps(members); err != nil || len(steps) == 0 {
+				return members, err
+			}
+			begun = true
+			err = r.change(ctx, client, members, steps)
+		}
+		awaited := awaitedFor(err)
+		switch {
+		case err == nil:
+		case !begun || awaited == "":
+			return nil, r.connector.WrapError(err, r.connector.Timeout)
+		case r.wait > 0 && time.Now().After(deadline):
+			return nil, cmdline.WithExitCode(cmdline.ExitFailed, fmt.Errorf("the change is not complete after %v, "+
+				"because it waits %s; nothing is lost: run the command again when that is so", r.wait, awaited))
+		default:
+			if r.say("Waiting " + awaited + "."); !throttle.Sleep(ctx, rolePollInterval) {
+				return nil, ctx.Err()
+			}
+		}
+	}
+}
+
+// awaitedFor returns what must happen so that a step no longer fails with err, or "" if waiting does not help.
+func awaitedFor(err error) string {
+	switch code := status.Code(err); {
+	case errors.Is(err, rpctypes.ErrMemberLearnerNotReady):
+		return "until the new voters run and keep up with the leader"
+	case errors.Is(err, rpctypes.ErrUnhealthy), errors.Is(err, rpctypes.ErrMemberNotEnoughStarted):
+		return "until a majority of the remaining voters has been connected for 5 s"
+	case errors.Is(err, rpctypes.ErrMemberNotLearner), errors.Is(err, rpctypes.ErrMemberNotFound):
+		return "until the members have stopped changing" // the next state shows what somebody else has done
+	case code == codes.Unavailable, code == codes.DeadlineExceeded, errors.Is(err, context.DeadlineExceeded):
+		return "until the cluster answers"
+	}
+	if e, ok := errors.AsType[rpctypes.EtcdError](err); ok && e.Code() == codes.Unavailable {
+		return "until the cluster answers"
+	}
+	return ""
+}
+
+// nextSteps returns the promotions that are missing, or else the demotions. In that order the cluster never has fewer
+// voters than before or after. A leader that is demoted hands over to a remaining voter by itself.
+func (r *roleChange) nextSteps(members []*holdfastpb.Member) ([]*holdfastpb.Step, error) {
+	voters, err := idsOf("--voters", r.voters, members)
+	if err != nil {
+		return nil, err
+	}
+	observers, err := idsOf("--observers", r.observers, members)
+	if err != nil {
+		return nil, err
+	}
+	var promotions, demotions []*holdfastpb.Step
+	remaining := 0
+	for _, m := range members {
+		votes, observes := slices.Contains(voters, m.Id), slices.Contains(observers, m.Id)
+		observes = observes || r.voters != nil && !votes && !m.IsLearner
+		switch {
+		case votes && observes:
+			return nil, cmdline.BadArguments("%s is in both --voters and --observers", roleName(m))
+		case votes && m.IsLearner:
+			promotions = append(promotions, &holdfastpb.Step{Operation: holdfastpb.Operation_MAKE_VOTER, Id: m.Id})
+		case observes && !m.IsObserver:
+			demotions = append(demotions, &holdfastpb.Step{Operation: holdfastpb.Operation_MAKE_OBSERVER, Id: m.Id})
+		case !m.IsLearner:
+			remaining++
+		}
+	}
+	if len(promotions) > 0 {
+		return promotions, nil
+	}
+	if remaining == 0 {
+		return nil, cmdline.BadArguments("--observers has all voters: name the new ones with --voters")
+	}
+	return demotions, nil
+}
+
+// change makes steps of one kind in one membership change. If its outcome is unknown, the next state shows it.
+func (r *roleChange) change(
+	ctx context.Context, client *clientv3.Client, members []*holdfastpb.Member, steps []*holdfastpb.Step,
+) error {
+	ctx, cancel := context.WithTimeout(ctx, r.connector.Timeout)
+	defer cancel()
+	_, err := holdfastpb.NewClusterClient(client.ActiveConnection()).Change(ctx, &holdfastpb.ChangeRequest{Steps: steps})
+	if err != nil {
+		return rpctypes.Error(err)
+	}
+	var names []string
+	for _, m := range members {
+		if slices.ContainsFunc(steps, func(s *holdfastpb.Step) bool { return s.Id == m.Id }) {
+			names = append(names, roleName(m))
+		}
+	}
+	role := "observer"
+	if steps[0].Operation == holdfastpb.Operation_MAKE_VOTER {
+		role = "voter"
+	}
+	slices.Sort(names)
+	r.say(fmt.Sprintf("Gave the role %s to %s.", role, strings.Join(names, ", ")))
+	return nil
+}
+
+// say prints a line, unless it repeats the last one.
+func (r *roleChange) say(line string) {
+	if line != r.lastLine {
+		r.lastLine = line
+		fmt.Fprintln(r.out, line)
+	}
+}
+
+var errNoRoles = errors.New("this endpoint knows no observers: it is an etcd or an earlier Holdfast")
+
+// readRoles returns the members with their roles.
+func readRoles(ctx context.Context, client *clientv3.Client, timeout time.Duration) ([]*holdfastpb.Member, error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	response, err := holdfastpb.NewClusterClient(client.ActiveConnection()).Roles(ctx, &holdfastpb.RolesRequest{})
+	if status.Code(err) == codes.Unimplemented {
+		return nil, cmdline.WithExitCode(cmdline.ExitFailed, errNoRoles)
+	}
+	return response.GetMembers(), rpctypes.Error(err)
+}
+
+// idsOf returns the ids of the members that the values of a flag name.
+func idsOf(flag string, texts []string, members []*holdfastpb.Member) (ids []uint64, err error) {
+	for _, text := range texts {
+		var all []string
+		before := len(ids)
+		for _, m := range members {
+			if all = append(all, roleName(m)); text != "" && text == m.Name || text == strconv.FormatUint(m.Id, 16) {
+				ids = append(ids, m.Id)
+			}
+		}
+		if slices.Sort(all); len(ids) != before+1 {
+			return nil, cmdline.BadArguments("%s has %q, which names %d members; give the name or the id of one of %s",
+				flag, text, len(ids)-before, strings.Join(all, ", "))
+		}
+	}
+	return ids, nil
+}
+
+func roleName(m *holdfastpb.Member) string {
+	return shell.Text(cmp.Or(m.Name, strconv.FormatUint(m.Id, 16)))
+}
+
+func printRoles(cmd *cobra.Command, members []*holdfastpb.Member) error {
+	slices.SortStableFunc(members, func(a, b *holdfastpb.Member) int { return cmp.Compare(a.Name, b.Name) })
+	var rows [][]string
+	var objects []output.Object
+	for _, m := range members {
+		id, role := strconv.FormatUint(m.Id, 16), "voter"
+		if m.IsObserver {
+			role = "observer"
+		} else if m.IsLearner {
+			role = "learner"
+		}
+		rows = append(rows, []string{m.Name, role, id, strings.Join(m.PeerUrls, ",")})
+		objects = append(objects, output.Object{"name": m.Name, "role": role, "id": id, "peer_urls": m.PeerUrls})
+	}
+	if output.WantsJSON(cmd) {
+		return output.ResultIfJSON(cmd, output.Object{"members": objects})
+	}
+	return terminal.PrintTextTable(cmd, []string{"Name", "Role", "ID", "Peer URLs"}, rows)
+}
