@@ -37,7 +37,11 @@ lint: ## golangci-lint, which it installs in bin/tools, and the rules for layers
 
 suites: $(SUITES) ## lists the long suites; SUITES="soak chaos" runs these, and so does "make soak chaos"
 	@$(if $(SUITES),,scripts/suites.sh)
-	@$(foreach name,$(filter-out $(targets),$(SUITES)),$(error There is no suite $(name). "make suites" lists them))
+
+# A wrong name must be refused before the other suites have run for hours.
+ifneq ($(filter suites,$(MAKECMDGOALS)),)
+$(foreach name,$(filter-out $(targets),$(SUITES)),$(error There is no suite $(name). "make suites" lists them))
+endif
 
 release-check: ## every long suite at its smallest size, as root; a second run resumes the first
 	@scripts/release-check.sh

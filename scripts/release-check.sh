@@ -83,7 +83,7 @@ report() {
 }
 
 all=$(scripts/suites.sh names)
-read -r only <<<"${SUITES:-}"
+only=$(xargs <<<"${SUITES:-}")
 from=${FROM:-}
 [ -z "$only" ] || [ -z "$from" ] || refuse "Set either FROM or SUITES."
 for suite in $only ${from:+"$from"}; do

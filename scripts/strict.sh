@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Runs a target of the Makefile as "make release-check" and the workflow do: "scripts/strict.sh soak". It fails if the
-# target fails, or if a test was skipped that scripts/skips.sh does not allow. Further arguments are passed to make.
+# target fails, if it finds no test, or if a test was skipped that scripts/skips.sh does not allow. Further arguments
+# are passed to make.
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit
 target=${1:?name a target of the Makefile}
@@ -23,4 +24,9 @@ skipped() {
 code=0
 CI=true GOFLAGS="${GOFLAGS:-} -test.v" make "$@" 2>&1 | tee "$log" || code=1
 skipped | sort -u | scripts/skips.sh "$target" || code=1
+# go test succeeds if its pattern matches nothing, as it does after a test was renamed or moved.
+if grep -qF '[no tests to run]' "$log" && ! grep -qE '^--- (PASS|FAIL): ' "$log"; then
+	echo "make $target has run no test. Correct the patterns and packages in its script." >&2
+	code=1
+fi
 exit "$code"

@@ -98,13 +98,15 @@ func TestReleaseCheckResumes(t *testing.T) {
 	c.expect("make release-check FROM=three", fails, "", "two +unfinished")
 }
 
-// A suite has not passed on a commit if it skipped a test, or if it tested other files.
+// A suite has not passed on a commit if it skipped a test, found none, or tested other files.
 func TestReleaseCheckCountsOnlyWholeRuns(t *testing.T) {
 	c := newCheckout(t)
 	c.must(`echo 'echo "--- SKIP: TestA (0.00s)"' >bin/one; echo 'touch new' >bin/three`)
 	c.expect("make release-check SUITES=one", fails, "one1", "one +FAILED", "two +not-run")
 	c.expect("make release-check SUITES=three", fails, "three", `three +passed +\w+\+changes`, "have changed")
-	c.must(": >bin/one")
+	c.must(`echo 'echo "ok holdfast/a 0.1s [no tests to run]"' >bin/one`)
+	c.expect("make release-check SUITES=one", fails, "one1", "has run no test")
+	c.must(`echo 'echo "--- PASS: TestB (0.00s)"' >>bin/one`)
 	c.expect("make release-check", succeeds, "one1 two three", "0 of 3")
 }
 
@@ -113,6 +115,7 @@ func TestReleaseCheckRefusesMistakes(t *testing.T) {
 	for arguments, message := range map[string]string{
 		"FROM=four":           "no suite four",
 		"SUITES='one four'":   "no suite four",
+		"SUITES='one\nfour'":  "no suite four",
 		"FROM=one SUITES=two": "either FROM or SUITES",
 		"TWO_TESTS=few":       "TWO_TESTS could change",
 		"EARLIER=0":           "EARLIER could change",
@@ -127,5 +130,6 @@ func TestListOfSuites(t *testing.T) {
 	c := newCheckout(t)
 	c.expect("make suites", succeeds, "", "two +the second")
 	c.expect("make suites SUITES='three one'", succeeds, "three one")
+	c.expect("make suites SUITES='one four'", fails, "", "no suite four")
 	c.expect("scripts/suites.sh names sandbox", succeeds, "", "^two$")
 }
