@@ -29,6 +29,7 @@ const (
 // puts it measures one such sync and one such round trip, which no system can avoid.
 func cloudPuts(ctx context.Context, t *trial) ([]figure, error) {
 	t.shape.syncDelay, t.shape.roundTrip = cmp.Or(t.shape.syncDelay, cloudSync), cmp.Or(t.shape.roundTrip, cloudRoundTrip)
+	t.evenDelays = true
 	c, err := t.productionCluster(ctx, systems.ClusterSize)
 	if err != nil {
 		return nil, err
@@ -95,6 +96,7 @@ func cloudPuts(ctx context.Context, t *trial) ([]figure, error) {
 // each it measures a serializable read and one round trip. The difference of the two reads is the wait for the leader.
 func cloudGets(ctx context.Context, t *trial) ([]figure, error) {
 	t.shape.roundTrip = cmp.Or(t.shape.roundTrip, cloudRoundTrip)
+	t.evenDelays = true
 	c, err := t.productionCluster(ctx, systems.ClusterSize)
 	if err != nil {
 		return nil, err

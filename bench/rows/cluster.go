@@ -3,15 +3,25 @@ package rows
 import (
 	"context"
 	"os"
+	"time"
 
+	"holdfast/internal/testkit/hardware"
 	"holdfast/internal/testkit/launch"
 )
 
 // config describes a cluster with the trial's system, certificates and delays.
 func (t *trial) config(members int) launch.Config {
 	config := launch.Config{Server: t.system.Server, Size: members, Dir: t.dir, TLS: t.identity}
-	config.Hardware.Sync.Min, config.Hardware.RoundTrip.Min = t.shape.syncDelay, t.shape.roundTrip
+	config.Hardware.Sync, config.Hardware.RoundTrip = t.delay(t.shape.syncDelay), t.delay(t.shape.roundTrip)
 	return config
+}
+
+// delay returns the delays with a mean. They are uneven, as those of real disks and links are.
+func (t *trial) delay(mean time.Duration) hardware.Latency {
+	if t.evenDelays {
+		return hardware.Latency{Min: mean}
+	}
+	return hardware.Around(mean)
 }
 
 // productionCluster starts members as kubeadm does: clients and members need a certificate. The first member is the leader.

@@ -34,6 +34,7 @@
 //	    waits for the watch cache, and there is a consistent get for each write of a pod.
 //	B10 A delay of syncs or between members is added from outside, in the same way for both
 //	    systems. It costs the generator CPU time, and the servers some context switches.
+//	    It is uneven, except in members-put-1 and members-get-1, which subtract it.
 //	B11 In the rows fault-*, etcd's Go client has all endpoints and a timeout of 2 s. Seccomp holds
 //	    the system calls of a disk's fault, and a firewall in a network namespace drops packets.
 //	B12 The floor is a program with the physical work of a cluster and no store: the same
@@ -126,8 +127,10 @@ func parse(args []string) (settings, error) {
 	flags.IntVar(&s.shape.members, "members", 0, "members of the rows kube-*, 1 or 3, instead of the row's own number")
 	flags.BoolVar(&s.shape.encrypted, "encrypted-values", false, "in the rows kube-*, write values that do not compress, like those that an apiserver has encrypted")
 	flags.StringVar(&s.shape.release, "kubernetes", "", "in the rows kube-*, send the requests of this release, 1.37 or 1.38, instead of the row's own")
-	flags.DurationVar(&s.shape.syncDelay, "sync-delay", 0, "add this to every sync in the rows members-* and kube-*; a cloud disk takes 1ms")
-	flags.DurationVar(&s.shape.roundTrip, "round-trip", 0, "add this to every round trip between members; within a cloud's region it takes 500us")
+	flags.DurationVar(&s.shape.syncDelay, "sync-delay", 0,
+		"add an uneven delay with this mean to every sync in the rows members-* and kube-*; a cloud disk takes 1ms")
+	flags.DurationVar(&s.shape.roundTrip, "round-trip", 0,
+		"add an uneven delay with this mean to every round trip between members; in a cloud's region it takes 500us")
 	flags.StringVar(&s.chart, "chart", "", "write a chart of the rows members-timeline and fault-* to this SVG file")
 	if err := flags.Parse(args); err != nil {
 		return s, err

@@ -3,8 +3,10 @@ package rows
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"holdfast/bench/systems"
+	"holdfast/internal/testkit/hardware"
 	"holdfast/internal/testkit/launch"
 )
 
@@ -31,6 +33,19 @@ func TestUnusedFlags(t *testing.T) {
 		if err := checkFlagsApply(s.given, chosen); (err != nil) != refused {
 			t.Errorf("%s: %v", args, err)
 		}
+	}
+}
+
+// The delays of the flags are uneven, and have the given means. Without the flags, a cluster has none.
+func TestDelaysAreUneven(t *testing.T) {
+	added := (&trial{shape: shape{syncDelay: time.Millisecond, roundTrip: time.Millisecond}}).config(3).Hardware
+	for _, delay := range []hardware.Latency{added.Sync, added.RoundTrip} {
+		if delay.Mean() != time.Millisecond || delay.Max <= delay.Min {
+			t.Errorf("a delay of 1 ms is %+v", delay)
+		}
+	}
+	if plain := new(trial).config(3).Hardware; plain != (launch.Hardware{}) {
+		t.Errorf("without the flags, the hardware is %+v", plain)
 	}
 }
 

@@ -35,17 +35,18 @@ type trial struct {
 	profile string // directory for profiles, or ""
 	system  systems.System
 	// identity is the certificate of the servers, or nil without TLS.
-	identity  *launch.TLS
-	shape     shape
-	timelines *[]chart.Timeline // gets what the chart draws
+	identity   *launch.TLS
+	shape      shape
+	evenDelays bool              // for a row that subtracts the delays from its latencies
+	timelines  *[]chart.Timeline // gets what the chart draws
 }
 
 // A shape has the flags that change the clusters and values of rows. Zero values leave a row as it is.
 type shape struct {
 	members              int
 	encrypted            bool
-	release              string // of Kubernetes
-	syncDelay, roundTrip time.Duration
+	release              string        // of Kubernetes
+	syncDelay, roundTrip time.Duration // means
 }
 
 // data returns the data directory of the system.

@@ -17,6 +17,9 @@ type Latency struct {
 
 // Around returns an uneven latency with the given mean. One delay in 50 is about six times as long.
 func Around(mean time.Duration) Latency {
+	if mean == 0 {
+		return Latency{} // callers add no relay and no filter for this value
+	}
 	return Latency{Min: mean / 2, Max: mean * 13 / 10, Spike: 5 * mean, SpikeShare: 0.02}
 }
 

@@ -21,6 +21,9 @@ func TestAround(t *testing.T) {
 	if latency.Mean() != 10*ms || (sum/draws-10*ms).Abs() > 200*us || longest < 50*ms {
 		t.Errorf("the stated mean is %v, the mean %v, and the longest delay %v", latency.Mean(), sum/draws, longest)
 	}
+	if Around(0) != (Latency{}) {
+		t.Errorf("no delay is %+v", Around(0))
+	}
 }
 
 // Each limit of a disk decides when the last of 100 simultaneous writes ends (H1).
