@@ -82,6 +82,9 @@ func TestFreeLocksOnUnevenDisk(t *testing.T) {
 			return time.Duration(5+rand.NewPCG(n, 1).Uint64()%146) * ms
 		}},
 	} {
+		if leftOut(name, "5 to 150 ms") {
+			continue
+		}
 		membertest.RunVirtual(t, name, func(t *testing.T) {
 			puts := timeOnNewConnections(t, startOnUnevenDisk(t, scene.syncTime), writes, scene.interval,
 				func(i int) clientv3.Op { return clientv3.OpPut(fmt.Sprint(i), "") })

@@ -27,6 +27,9 @@ func TestOutageIsOneLine(t *testing.T) {
 		"one is cut off": {func(c *membertest.Cluster, m *membertest.Member) { c.Isolate(c.Members[0]) },
 			`m1 became unhealthy: .*; that ended after 5\d s`},
 	} {
+		if leftOut(name, "two stop") {
+			continue
+		}
 		membertest.RunVirtual(t, name, func(t *testing.T) {
 			c := membertest.StartCluster(t, 3, defaultTimeouts...)
 			client := c.Client(c.Members[0])

@@ -68,7 +68,11 @@ func (c *restorable) outlast(stale *membertest.Member) {
 func TestStaleMemberBesideRestoredMajority(t *testing.T) {
 	membertest.Virtual(t, func(t *testing.T) {
 		c, a, b, stale := newRestorable(t)
-		for _, order := range [][]*membertest.Member{{a, b, stale}, {a, stale, b}, {stale, a, b}} {
+		orders := [][]*membertest.Member{{a, b, stale}, {a, stale, b}, {stale, a, b}}
+		if testing.Short() { // in this order the stale member meets one restored member alone, and then both
+			orders = orders[1:2]
+		}
+		for _, order := range orders {
 			c.end(stale)
 			c.restore(a, b)
 			for _, m := range order {
