@@ -16,7 +16,10 @@ if ! [ -x "$tools/bin/golangci-lint" ]; then
 	fi
 fi
 code=0
-for module in . bench packaging test/e2e/browser test/kube test/kubestorage test/parity test/robustness; do
-	(cd "$module" && golangci-lint run --allow-parallel-runners --show-stats=false) || code=$?
+lint() { (cd "$1" && golangci-lint run --allow-parallel-runners --show-stats=false) || code=$?; }
+# The linter compiles all tests. With the setting of the stages that run them, they are compiled only once.
+CGO_ENABLED=0 lint .
+for module in bench packaging test/e2e/browser test/kube test/kubestorage test/parity test/robustness; do
+	lint "$module"
 done
 exit "$code"

@@ -64,7 +64,9 @@ stage_slow() {
 
 stage_parity() {
 	need etcd-server etcd-client
-	go_test test/parity -parallel 8 -skip "$marked" ./...
+	# The binary is built already. The tests embed etcd, which other stages compile with cgo, so they reuse that work.
+	unset CGO_ENABLED
+	HOLDFAST_BINARY=$binary go_test test/parity -parallel 8 -skip "$marked" ./...
 }
 
 stage_processes() {
@@ -97,9 +99,10 @@ stage_race() {
 	fi
 	local packages
 	packages=$(scripts/concurrent.sh | grep -vx holdfast/internal/state/machine)
-	# Without this setting, each process sleeps for a second at its end.
+	# Without this setting, each process sleeps for a second at its end. The tests of daemon take longest and use one
+	# processor, so they start first.
 	# shellcheck disable=SC2086 # one argument for each package
-	GORACE="atexit_sleep_ms=0 ${GORACE:-}" go_test . -race -short $packages
+	GORACE="atexit_sleep_ms=0 ${GORACE:-}" go_test . -race -short ./internal/daemon $packages
 }
 
 # These tests return to an etcd while leases of a few seconds run, so nothing runs beside them.
@@ -259,7 +262,8 @@ for name; do
 		stage unit
 		;;
 	integration)
-		# parity uses the time in which the slow tests wait for their members.
+		# parity uses the time in which the slow tests wait for their members. Both would build the same binary at once.
+		(build_for slow)
 		{ stage parity >&3 | stage slow; } 3>&1
 		stage processes
 		stage browser
