@@ -202,6 +202,9 @@ func (p *consoleProxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case !firstPage && !strings.HasPrefix(path.Clean(r.URL.Path), "/console/"):
 		http.NotFound(w, r)
 	default:
+		// The server would otherwise close the request's body when the response begins. The transport may read that
+		// body once more after it has sent it, and would then break the connection in the middle of the response.
+		_ = http.NewResponseController(w).EnableFullDuplex() // the servers of net/http all support it
 		p.next.ServeHTTP(w, r)
 	}
 }
