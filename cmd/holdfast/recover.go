@@ -32,12 +32,13 @@ func recoverCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "recover [flags of the member]",
 		Short: "Continue a cluster that has lost its majority from one stopped survivor",
-		Long: "Continue a cluster with --peers that has lost its majority for good, such as with its main site. Stop one\n" +
-			"survivor, voter or observer, and leave the others running. Run this command there, as the member's user and\n" +
-			"with its flags, variables or --config-file. It shows what would be lost, asks, and records a plan. The next\n" +
-			"start of the member completes the plan.\n\n" +
-			"Make sure that the lost members are down. Until they have contact with a recovered member, a majority of\n" +
-			"them can still acknowledge writes, and those are lost.",
+		Long: `Continue a cluster with --peers that has lost its majority for good, such as with its main site. Stop one
+survivor, voter or observer, and leave the others running. Run this command there, as the member's user and with its
+flags, variables or --config-file. It shows what would be lost, asks, and records a plan. The next start of the member
+completes the plan.
+
+Make sure that the lost members are down. Until they have contact with a recovered member, a majority of them can still
+acknowledge writes, and those are lost.`,
 		Example: "  holdfast recover --config-file=/etc/holdfast/holdfast.yaml",
 		Args:    cmdline.Args(cobra.NoArgs, "recover takes only flags"),
 		RunE:    cmdline.Action(func(cmd *cobra.Command, _ []string) error { return r.run(cmd) }),

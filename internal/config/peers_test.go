@@ -18,6 +18,10 @@ func TestParsePeers(t *testing.T) {
 		"fd00::1,[fd00::2]:80,c=[::1]":     "fd00::1 https://[fd00::1]:2380;[fd00::2]:80 https://[fd00::2]:80;c https://[::1]:2380;",
 		"a # first\rb # second\r":          "a https://a:2380;b https://b:2380;",
 		"https://h:2380/":                  "h https://h:2380;",
+		"a,b:observer":                     "a https://a:2380;b https://b:2380 observer;",
+		"a,b=https://[::1]:80/:observer":   "a https://a:2380;b https://[::1]:80 observer;",
+		"a,b:observers":                    "is invalid",
+		"a:observer":                       "not marked as an observer",
 		"# nobody":                         "at least one",
 		"a=http://h:2380":                  "only https",
 		"a=h,b=H":                          "each address once",
@@ -34,7 +38,10 @@ func TestParsePeers(t *testing.T) {
 		peers, err := ParsePeers(text)
 		got := ""
 		for _, p := range peers {
-			got += p.Name + " " + p.URL.String() + ";"
+			if got += p.Name + " " + p.URL.String(); p.Observer {
+				got += " observer"
+			}
+			got += ";"
 		}
 		if err == nil && got != want || err != nil && (!errors.Is(err, ErrValue) || !strings.Contains(err.Error(), want)) {
 			t.Errorf("%q gives %q, %v; want %q", text, got, err, want)

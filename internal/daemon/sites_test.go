@@ -171,7 +171,8 @@ func (c *twoSites) keepRunning(members ...*membertest.Member) {
 // metric returns the lines of a member's metrics that begin with name.
 func (c *twoSites) metric(m *membertest.Member, name string) (lines []string) {
 	_, page := membertest.Get(c.T, m.Config.ListenMetricsURLs[0].String()+"/metrics")
-	return slices.DeleteFunc(strings.Split(page, "\n"), func(line string) bool { return !strings.HasPrefix(line, name) })
+	other := func(line string) bool { return !strings.HasPrefix(line, name) }
+	return slices.DeleteFunc(strings.Split(page, "\n"), other)
 }
 
 func (c *twoSites) lacks(m *membertest.Member, key string) {

@@ -129,6 +129,7 @@ func (s *jsonSession) askFiles() {
 	s.ask("backup list backups", "000002-full.backup")
 	s.ask("backup verify backups", "000002-full.backup")
 	s.ask("restore backups --data-dir=restored", `"keys":1`)
+	s.ask("recover --cancel --data-dir=restored --peers=127.0.0.1 --secret-file=secret", `"canceled":false`)
 	s.ask("snapshot export restored export.db", `"keys":1`)
 	s.ask("snapshot status export.db", `"revision"`)
 	s.ask("import export.db --data-dir=imported", `"keys":1`)

@@ -160,7 +160,7 @@ func (k *Keeper) takeListedURL(ctx context.Context, r member.Roll) error {
 }
 
 // Admit adds a listed member that asks to join as a learner or an observer, and returns its ids, or why it is refused.
-// The same change removes the members that it replaces. The caller has checked that the request comes from its peer URL.
+// The same change removes the members that it replaces. The caller has checked who sends the request.
 func (k *Keeper) Admit(ctx context.Context, request survey.Request) (survey.Admission, error) {
 	if err := k.changing.Acquire(ctx, 1); err != nil {
 		return survey.Admission{}, err

@@ -34,7 +34,7 @@ func founded(founding ID, url string) Identity {
 	for _, u := range urls {
 		met[idOf(u)] = founding + idOf(u)
 	}
-	return Identity{ours, idOf(url), met[idOf(url)], met}
+	return Identity{Cluster: ours, Member: idOf(url), Incarnation: met[idOf(url)], Met: met}
 }
 
 func stored(founding ID, url string) Directory {

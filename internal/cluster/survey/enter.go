@@ -32,7 +32,8 @@ func enter(d Directory, s Settings, answers, withData []Answer) Verdict {
 	case len(withData) > 0:
 		return findLeader(s, withData, silent)
 	case len(missing) > 0:
-		return say(Wait, "a new cluster needs an answer from every listed member; no answer from: %s", describe(missing))
+		return say(Wait, "a new cluster needs an answer from every listed member; no answer from: %s",
+			describe(missing))
 	case slices.Contains(s.Marked, s.URLs[0]):
 		return say(Wait, "this member is listed as an observer, so it waits until the others have a cluster")
 	case d.Cluster != 0:

@@ -48,7 +48,8 @@ func (d *Directory) newest() ident.Lineage {
 
 func (d *Directory) replacement() string {
 	return fmt.Sprintf("\"holdfast recover\" at another member has replaced the history in %s (only if all recovered "+
-		"members are gone for good, remove the file %s from the directories of the others)", d.Path, datadir.ReplacedName)
+		"members are gone for good, remove the file %s from the directories of the others)",
+		d.Path, datadir.ReplacedName)
 }
 
 var errReplaced = errors.New("it still has the history that a recovery has replaced")

@@ -121,7 +121,12 @@ func golden(t testing.TB) map[string][]byte {
 	lower.Priority = -1
 	deltas := lower
 	deltas.Reports, deltas.Deltas = true, true
+	recovered := deltas
+	recovered.Recovery = 0x0102030405060708
 	return map[string][]byte{
+		"hello-recovered":   hello{min: 1, max: 1, class: ClassUrgent, from: 1, to: 2, versions: recovered}.encode(),
+		"welcome-recovered": helloReply{protocol: 1, min: 1, max: 1, member: 2, versions: recovered}.encode(),
+
 		"hello-deltas":   hello{min: 1, max: 1, class: ClassUrgent, from: 1, to: 2, versions: deltas}.encode(),
 		"welcome-deltas": helloReply{protocol: 1, min: 1, max: 1, member: 2, versions: deltas}.encode(),
 		"deltas":         deltaFrame(),
@@ -185,12 +190,12 @@ func TestGoldenFrames(t *testing.T) {
 			t.Errorf("%s is encoded as\n%x\nwant\n%x", name, b, want)
 		}
 		switch name {
-		case "hello", "hello-priority", "hello-told", "hello-existing", "hello-deltas":
+		case "hello", "hello-priority", "hello-told", "hello-existing", "hello-deltas", "hello-recovered":
 			h, err := readHello(bytes.NewReader(want))
 			if err != nil || !bytes.Equal(h.encode(), want) {
 				t.Errorf("%s: %+v, %v", name, h, err)
 			}
-		case "welcome", "welcome-priority", "welcome-told", "welcome-existing", "welcome-deltas":
+		case "welcome", "welcome-priority", "welcome-told", "welcome-existing", "welcome-deltas", "welcome-recovered":
 			body, err := readSealed(bytes.NewReader(want))
 			if err != nil {
 				t.Fatal(err)

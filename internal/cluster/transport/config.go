@@ -29,7 +29,7 @@ type Config struct {
 	// MustYield is required with Hello.Restored. It reports whether this member must stop for the peer at urls, which
 	// refuses it (P10). It may block, and is called concurrently.
 	MustYield func(ctx context.Context, urls []string) bool
-	// OtherHistory is called for the peer at urls if its Hello.Recovery differs. It may block, and is called concurrently.
+	// OtherHistory is called for the peer at urls if its Hello.Recovery differs. It may block, like MustYield.
 	OtherHistory func(ctx context.Context, urls []string)
 	// ClientTLS returns the TLS settings for connecting to https and unixs URLs with that host. It
 	// is called for each connection. If it is nil, such URLs cannot be used.

@@ -34,8 +34,8 @@ func (m *Member) checkRecoveryPlan() error {
 	case !m.recoveryWaits():
 		return nil
 	case m.log.Last() != m.marks.Recovery.Last: // a release that does not know the plan has ignored it
-		canceled := errors.New("the planned recovery is canceled, and nothing was changed, because the member has run " +
-			"since it was planned. The next start is an ordinary one")
+		canceled := errors.New("the planned recovery is canceled, and nothing was changed, because the member " +
+			"has run since it was planned. The next start is an ordinary one")
 		return errors.Join(canceled, m.dir.EndRecoveryPlan())
 	case m.o.Peers == nil:
 		return errors.New("this start completes \"holdfast recover\", which needs the member's --peers or " +

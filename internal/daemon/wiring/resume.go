@@ -79,7 +79,8 @@ func (m *Member) resume() (b Bootstrap, err error) {
 		members = slices.Clone(m.state.Members())
 		// The store may be behind the log. Read that too before forcing a new
 		// cluster, or if the stored URL is not the one in --peers.
-		if m.config.ForceNewCluster || m.recoveryWaits() || m.o.Peers != nil && !m.stored().In([]string{m.o.ListedURL}) {
+		forces := m.config.ForceNewCluster || m.recoveryWaits()
+		if forces || m.o.Peers != nil && !m.stored().In([]string{m.o.ListedURL}) {
 			if members, err = m.withLoggedURLs(members); err != nil {
 				return b, err
 			}

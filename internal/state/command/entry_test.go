@@ -43,6 +43,13 @@ func entries() map[string]Entry {
 				{Op: PromoteMember, ID: 10}, {Op: RemoveMember, ID: 1 << 63}}})},
 		}},
 		"entry-v1-follow": {Elapsed: 4500000000, Wall: 1760000003000000000, Commands: followCommands()},
+		"entry-v1-roles": {Wall: 1760000004000000000, Commands: []Command{
+			{Kind: KindMemberChange, Payload: AppendMemberChange(nil, &MemberChange{Steps: []MemberStep{
+				{Op: AddObserver, ID: 8, PeerURLs: []string{"https://b:2380"}},
+				{Op: MakeObserver, ID: 9}, {Op: MakeVoter, ID: 10}}})},
+			{Kind: KindRecovery, Origin: Origin{Member: 1}, AuthRevision: ByMember,
+				Payload: AppendRecovery(nil, &Recovery{1_000_000_007, []string{"https://b:2380", "https://c:2380"}})},
+		}},
 		"entry-v2": {Elapsed: 1500000000, Wall: 1760000000123456789, Callers: true, Commands: []Command{
 			{Kind: KindPut, Origin: Origin{Member: 1, Boot: 2, Sequence: 1}, User: ann.User, Caller: &ann, Payload: AppendPut(nil, &Put{Key: []byte("k")})},
 			{Kind: KindChangelogReader, Origin: Origin{Member: 1, Boot: 2, Sequence: 2}, Caller: &Caller{}, AuthRevision: ByMember,

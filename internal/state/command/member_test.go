@@ -80,7 +80,8 @@ func TestMemberChangeCheck(t *testing.T) {
 			t.Errorf("%+v: %v", good, err)
 		}
 	}
-	for _, bad := range [][]MemberStep{nil, {{ID: 1}}, {{Op: 5, ID: 1}}, {{Op: AddVoter}}, {{Op: AddVoter, ID: 1}, {Op: PromoteMember, ID: 2}, {Op: RemoveMember, ID: 1}}} {
+	for _, bad := range [][]MemberStep{nil, {{ID: 1}}, {{Op: MakeVoter + 1, ID: 1}}, {{Op: AddVoter}},
+		{{Op: AddVoter, ID: 1}, {Op: PromoteMember, ID: 2}, {Op: RemoveMember, ID: 1}}} {
 		if err := (&MemberChange{Steps: bad}).Check(); !errors.Is(err, ErrMemberChange) {
 			t.Errorf("%+v: %v", bad, err)
 		}

@@ -45,6 +45,11 @@ func TestGolden(t *testing.T) {
 	if got, err := Decode(7, Encode(m)); err != nil || !got.Equal(m) || !reflect.DeepEqual(got, m) {
 		t.Errorf("read as %+v, %v", got, err)
 	}
+	observer := Member{ID: 9, Name: "west", PeerURLs: []string{"https://b:2380"}, Learner: true, Observer: true}
+	golden(t, "observer-v1", Encode(observer))
+	if got, err := Decode(9, Encode(observer)); err != nil || !reflect.DeepEqual(got, observer) {
+		t.Errorf("read as %+v, %v", got, err)
+	}
 	gone := Member{ID: 8, Removed: true}
 	golden(t, "removed-v1", Encode(gone))
 	if got, err := Decode(8, Encode(gone)); err != nil || !reflect.DeepEqual(got, gone) {

@@ -31,14 +31,16 @@ func memberRolesCommand(f *connect.Program) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "roles [--voters=NAME,NAME] [--observers=NAME,NAME]",
 		Short: "Show or change which members vote and which are observers",
-		Long: "Show or change the roles of the members. An observer serves all requests, but does not vote.\n\n" +
-			"A change needs a quorum, and loses no write. It first promotes the new voters, once they keep up with the\n" +
-			"leader. Then it moves leadership to one of the voters, and makes the others observers. The command may be\n" +
-			"stopped and run again at any moment.",
+		Long: `Show or change the roles of the members. An observer serves all requests, but does not vote.
+
+A change needs a quorum, and loses no write. It first promotes the new voters, once they keep up with the leader. Then
+it moves leadership to one of the voters, and makes the others observers. The command may be stopped and run again at
+any moment.`,
 		Example: "  member roles --voters=west1,west2,west3",
 		Args:    cmdline.Args(cobra.NoArgs, "member roles takes only flags, such as --voters=NAME,NAME,NAME"),
 	}
-	cmd.Flags().StringSliceVar(&r.voters, "voters", nil, "`names` or ids of all voters; the other voters become observers")
+	cmd.Flags().StringSliceVar(&r.voters, "voters", nil,
+		"`names` or ids of all voters; the other voters become observers")
 	cmd.Flags().StringSliceVar(&r.observers, "observers", nil, "`names` or ids of members that become observers")
 	cmdline.DurationVar(cmd.Flags(), &r.wait, "wait", time.Minute, "time limit for the whole change; 0 means none")
 	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, _ []string) (err error) {

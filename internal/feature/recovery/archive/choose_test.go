@@ -1,0 +1,31 @@
+package archive
+
+import (
+	"errors"
+	"testing"
+	"time"
+
+	"holdfast/internal/lib/ident"
+)
+
+// After a recovery, whatever the old site writes is restored only by choice.
+func TestChooseAfterRecovery(t *testing.T) {
+	timeline := func(folder, parent string, first ident.Revision, fromHour, toHour int64) Summary {
+		origin := Origin{Cluster: 7, Began: time.Unix(fromHour*3600, 0), Revision: first, Parent: parent}
+		end := time.Unix(toHour*3600, 0)
+		return Summary{Timeline: Timeline{Folder: folder}, Origin: origin, End: end, Last: first + 9}
+	}
+	old, recovered := timeline("old", "", 1, 1, 2), timeline("recovered", "old", DefaultRevisionBump+5, 3, 4)
+	if s, err := Choose([]Summary{old, recovered}, "", RecoveryTarget{}); s.Timeline.Folder != "recovered" {
+		t.Errorf("the choice is %v, %v", s, err)
+	}
+	for name, all := range map[string][]Summary{
+		"it continues its timeline": {timeline("old", "", 1, 1, 5), recovered},
+		"it begins another":         {old, recovered, timeline("again", "old", 10, 5, 6)},
+	} {
+		s, err := Choose(all, "", RecoveryTarget{})
+		if _, asks := errors.AsType[*ChoiceError](err); !asks {
+			t.Errorf("%s: the choice is %v, %v", name, s, err)
+		}
+	}
+}

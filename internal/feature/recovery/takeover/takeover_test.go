@@ -1,0 +1,64 @@
+package takeover
+
+import (
+	"errors"
+	"strings"
+	"testing"
+
+	"holdfast/internal/cluster/survey"
+	"holdfast/internal/lib/ident"
+	"holdfast/internal/state/machine"
+	"holdfast/internal/state/member"
+	"holdfast/internal/storage/store"
+)
+
+// survivor returns the facts of the observer west1. The voter east is silent, and the observer west2 has the same log.
+func survivor() Facts {
+	f := Facts{Last: ident.Position{Index: 50, Term: 4}, Applied: store.Applied{Revision: 20}}
+	f.Settings = survey.Settings{URLs: []string{"west1"}, Peers: []string{"east", "west2"}, Listed: true}
+	f.Directory.Identity = survey.Identity{Cluster: 7, Member: 2}
+	peer := survey.Status{Identity: survey.Identity{Cluster: 7, Member: 3}, LastIndex: 50, LastTerm: 4}
+	for i, name := range []string{"east", "west1", "west2"} {
+		f.Directory.Members = append(f.Directory.Members,
+			member.Member{ID: ident.MemberID(i + 1), Name: name, PeerURLs: []string{name}, Learner: i > 0})
+		peer.Members = append(peer.Members, survey.Member{ID: survey.ID(i + 1), Name: name, IsLearner: i > 0})
+	}
+	f.Answers = []survey.Answer{{From: "east", Err: errors.New("timeout")}, {From: "west2", Status: peer}}
+	return f
+}
+
+func peerEndsAt(index ident.Index, term ident.Term) func(*Facts) {
+	return func(f *Facts) { f.Answers[1].LastIndex, f.Answers[1].LastTerm = index, term }
+}
+
+func TestDecide(t *testing.T) {
+	const billion = 1_000_000_000
+	for name, c := range map[string]struct {
+		change  func(f *Facts)
+		refusal string
+		to      ident.Revision // with DiscardNewer; 0 if that does not help
+	}{
+		"equal copies":        {func(f *Facts) { f.Archived = 20 }, "", billion + 20},
+		"a longer, older log": {peerEndsAt(60, 3), "", billion + 20},
+		"a later term":        {peerEndsAt(49, 5), "west2", billion + 20},
+		"an older release":    {func(f *Facts) { f.Answers[1].LastIndex = 0 }, "older release", billion + 20},
+		"a restored archive":  {func(f *Facts) { f.Archived = 2*billion + 25 }, "revision 2000000025", 3*billion + 20},
+		"a lost archive":      {func(f *Facts) { f.ArchiveErr = errors.New("no route") }, "no route", billion + 20},
+		"a copy elsewhere":    {func(f *Facts) { f.Settings.URLs = []string{"drill"} }, "not for copies", 0},
+		"a running original":  {func(f *Facts) { f.Answers[1].Member = 2 }, "is a copy", 0},
+		"another start":       {func(f *Facts) { f.Answers[1].Forces = true }, "is starting with", 0},
+		"a replaced history":  {func(f *Facts) { f.Directory.ReplacedBy.Recoveries = []uint64{1} }, "REPLACED", 0},
+		"a follower":          {func(f *Facts) { f.Following = machine.Follows }, "--follow", 0},
+		"the only voter":      {func(f *Facts) { f.Directory.Members[0].Learner = true }, "only voter", 0},
+	} {
+		f := survivor()
+		c.change(&f)
+		_, err := Decide(f, Choice{})
+		if (err == nil) != (c.refusal == "") || err != nil && !strings.Contains(err.Error(), c.refusal) {
+			t.Errorf("%s: the error is %v, not %q", name, err, c.refusal)
+		}
+		if p, err := Decide(f, Choice{DiscardNewer: true}); p.Plan.To != c.to || (err == nil) != (c.to != 0) {
+			t.Errorf("%s: with the override the plan is %+v, %v", name, p.Plan, err)
+		}
+	}
+}
