@@ -458,8 +458,9 @@ func CheckWrittenOnce(t *testing.T, all []*Member) {
 		if !s.Running {
 			continue
 		}
-		if revision, keys := s.KV().Revision(), s.Applied().LiveKeys; int64(revision)-1 != keys {
-			t.Errorf("member %v has %d keys at revision %d", s.ID.Member, keys, revision)
+		// Both numbers must be of one moment, because a follower may still be applying.
+		if a := s.Applied(); int64(a.Revision)-1 != a.LiveKeys {
+			t.Errorf("member %v has %d keys at revision %d", s.ID.Member, a.LiveKeys, a.Revision)
 		}
 	}
 }
