@@ -193,6 +193,7 @@ var requests = map[string]proto.Message{
 	"/v3electionpb.Election/Observe":           &pb.PutRequest{Key: []byte("a")}, // name 1
 	"/v3electionpb.Election/Resign":            &pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: []byte("a"), RangeEnd: []byte("a/1"), StartRevision: 1}}},
 	"/holdfast.v1.Cluster/Change":              &pb.StatusResponse{Header: &pb.ResponseHeader{ClusterId: 4, MemberId: 1}}, // steps 1: op 1, id 2
+	"/holdfast.v1.Cluster/Roles":               &pb.StatusRequest{},
 	"/holdfast.v1.Cluster/Repair":              &pb.StatusRequest{},
 	"/holdfast.v1.Cluster/Purge":               &pb.StatusRequest{},
 	"/holdfast.v1.Cluster/ConfirmBackup":       &pb.StatusRequest{},
@@ -292,6 +293,8 @@ func TestAdvisoryCVE_2026_33413_MethodsWithoutCheck(t *testing.T) {
 		"/grpc.health.v1.Health/Check": access.Public, "/grpc.health.v1.Health/Watch": access.Public, "/grpc.health.v1.Health/List": access.Public,
 		"/etcdserverpb.Lease/LeaseGrant": access.AnyUser, "/etcdserverpb.Cluster/MemberList": access.AnyUser,
 		"/holdfast.v1.Overview/Get": access.AnyUser, "/holdfast.v1.Overview/GetWithoutQuorum": access.Public,
+		// It tells no more than MemberList and the overview.
+		"/holdfast.v1.Cluster/Roles": access.AnyUser,
 		// These show what the user may read.
 		"/holdfast.v1.Browse/Level": access.AnyUser, "/holdfast.v1.Browse/Search": access.AnyUser, "/holdfast.v1.Browse/Largest": access.AnyUser,
 		"/holdfast.v1.Follow/State": access.AnyUser, "/etcdserverpb.Maintenance/Alarm": access.AnyUser, "/etcdserverpb.Maintenance/Status": access.AnyUser,
