@@ -70,6 +70,28 @@ func TestFailoverKeepsLeaseTime(t *testing.T) {
 	}
 }
 
+// A member that has restarted has forgotten the unlogged time. If it wins the election, it learns that time from its
+// voter. It usually wins, because it campaigns as soon as it is connected; the test must pass with either winner.
+func TestRestartedLeaderLearnsTimeFromVoter(t *testing.T) {
+	for round := range 3 {
+		membertest.RunVirtual(t, fmt.Sprint(round), func(t *testing.T) {
+			c := idleWithLease(t)
+			old := c.Leader()
+			before, began := clusterTime(old), time.Now()
+			survivor, absent := c.Others(old)[0], c.Others(old)[1]
+			absent.Kill()
+			old.Kill()
+			time.Sleep(5 * time.Second)
+			c.Start(old)
+			next := c.Leader(old, survivor)
+			time.Sleep(50 * time.Millisecond)
+			if passed := clusterTime(next) - before; passed < -500*time.Millisecond || passed > time.Since(began) {
+				t.Errorf("%v of cluster time have passed in %v", passed, time.Since(began))
+			}
+		})
+	}
+}
+
 // A new leader does not continue from a time after an entry that it lacks, although reports with such times reach it.
 func TestTimeAfterLostEntryIsNotInherited(t *testing.T) {
 	membertest.Virtual(t, func(t *testing.T) {

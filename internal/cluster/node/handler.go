@@ -81,6 +81,7 @@ func (l *loopState) receive(m transport.Message) error {
 		if m.Raft.GetType() == raftpb.MsgTimeoutNow {
 			l.elections.explain(l, "%v had handed over", m.From)
 		}
+		l.node.time.learnFromVote(m.Raft)
 		return l.receiveRaft(m.Raft)
 	case transport.KindForward:
 		if a, ok := l.node.Peers.parseForward(m); ok {
@@ -121,6 +122,7 @@ func (l *loopState) queueMessages(ms []*raftpb.Message) {
 			l.node.Snapshots.wanted.put(m)
 			continue
 		}
+		l.node.time.addToVote(m)
 		l.outgoing = append(l.outgoing, transport.Message{
 			From: l.node.Identity.Member, To: ident.MemberID(m.GetTo()), Kind: transport.KindRaft, Raft: m})
 	}

@@ -190,7 +190,7 @@ func (m *monitor) takeReports(ms []transport.Message) []transport.Message {
 		}
 		term := m.node.Status().Term
 		if elapsed := m.mu.health.SettledTime(message.From, term); elapsed != 0 {
-			m.node.time.settled.Store(&settledTime{term, elapsed})
+			m.node.time.learn(settledTime{term, elapsed})
 		}
 	}
 	return slices.DeleteFunc(slices.Clone(ms), isReport)

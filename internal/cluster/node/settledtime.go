@@ -1,15 +1,20 @@
 package node
 
 import (
+	"cmp"
+	"encoding/binary"
 	"slices"
 
+	"go.etcd.io/raft/v3/raftpb"
+
+	"holdfast/internal/lib/codec"
 	"holdfast/internal/lib/ident"
 )
 
 // A settled time is a cluster time at which the leader had no uncommitted entry. Every later leader has all entries
 // that were made before it, and no entry that may be lost has an earlier time. So it is as good as a committed entry
 // with only the time, and costs no sync. The leader sends it in its health reports, and the next leader continues from
-// it. Members keep it only in memory.
+// it. Members keep it only in memory. So their votes carry it too, for a candidate that has restarted or was cut off.
 //
 // The leader's present time would not do. It may be later than a renewal that is then lost, and an interim response may
 // have promised the time that the lease had left at that renewal. See AssuredTTLs.
@@ -28,12 +33,46 @@ func (k *timekeeper) settledIn(term ident.Term) uint64 {
 	return 0
 }
 
+// learn keeps a settled time if it is the latest that this member knows.
+func (k *timekeeper) learn(s settledTime) {
+	for {
+		old := k.settled.Load()
+		outdated := old != nil && cmp.Or(cmp.Compare(s.term, old.term), cmp.Compare(s.elapsed, old.elapsed)) <= 0
+		if outdated || k.settled.CompareAndSwap(old, &s) {
+			return
+		}
+	}
+}
+
+// answersCampaign reports whether m grants or rejects a vote or a pre-vote. raft does not use the context of those.
+func answersCampaign(m *raftpb.Message) bool {
+	return m.GetType() == raftpb.MsgVoteResp || m.GetType() == raftpb.MsgPreVoteResp
+}
+
+// addToVote gives a candidate the latest settled time, if m is the answer to its campaign.
+func (k *timekeeper) addToVote(m *raftpb.Message) {
+	if s := k.settled.Load(); s != nil && answersCampaign(m) {
+		m.Context = binary.AppendUvarint(binary.AppendUvarint(nil, uint64(s.term)), s.elapsed)
+	}
+}
+
+// learnFromVote takes the time that addToVote has added. It must see m before raft does, which may end the election.
+func (k *timekeeper) learnFromVote(m *raftpb.Message) {
+	if !answersCampaign(m) {
+		return
+	}
+	r := codec.NewReader(m.GetContext())
+	if term, elapsed := ident.Term(r.Uvarint()), r.Uvarint(); !r.Failed {
+		k.learn(settledTime{term, elapsed})
+	}
+}
+
 // settleTime records the present time if this member leads, and the time is settled. Only the loop makes entries, so
 // none is made between the check and the reading of the clock.
 func (l *loopState) settleTime() {
 	n := l.node
 	if now, leading := n.ClusterTime(); leading && l.state.Appended <= l.state.Commit && n.Leases().Len() > 0 {
-		n.time.settled.Store(&settledTime{l.state.Term, now})
+		n.time.learn(settledTime{l.state.Term, now})
 	}
 }
 
