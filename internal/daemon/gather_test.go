@@ -35,7 +35,65 @@ func TestSessionsShareSyncs(t *testing.T) {
 	})
 }
 
-// A renewal waits for others only if it is a session's, is not the first of its stream, and comes in time.
+// A Go program can open a stream that looks like a session's, and wait for each response. It would lose its leases if
+// each of them waited for others.
+func TestRenewalsInTurnDoNotGather(t *testing.T) {
+	membertest.Virtual(t, func(t *testing.T) {
+		c := membertest.StartCluster(t, 1, defaultTimeouts...)
+		leases := clientv3.RetryLeaseClient(c.Client(c.Leader()))
+		const count, ttl = 50, 5
+		for id := range int64(count) {
+			mustSucceed(t)(leases.LeaseGrant(t.Context(), &pb.LeaseGrantRequest{ID: id + 1, TTL: ttl}))
+		}
+		stream, err := leases.LeaseKeepAlive(clientv3.WithRequireLeader(t.Context()))
+		if err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Second)
+		began := time.Now()
+		for id := range int64(count) {
+			_ = stream.Send(&pb.LeaseKeepAliveRequest{ID: id + 1}) // Recv has the error
+			if r, err := stream.Recv(); r.GetTTL() != ttl {
+				t.Fatalf("lease %d: %v, %v", id+1, r, err)
+			}
+		}
+		if took := time.Since(began); took > 200*time.Millisecond {
+			t.Errorf("%d renewals in turn took %v of virtual time", count, took)
+		}
+	})
+}
+
+// After a failover, a session sends the renewals of all its leases on a new stream, and is short of time.
+func TestRenewalsOfNewStreamDoNotGather(t *testing.T) {
+	membertest.Virtual(t, func(t *testing.T) {
+		c := membertest.StartCluster(t, 1, defaultTimeouts...)
+		m := c.Leader()
+		leases := clientv3.RetryLeaseClient(c.Client(m))
+		const count = 5
+		for id := range int64(count) {
+			mustSucceed(t)(leases.LeaseGrant(t.Context(), &pb.LeaseGrantRequest{ID: id + 1, TTL: 60}))
+		}
+		time.Sleep(time.Second)
+		m.SlowDisk(10 * time.Millisecond) // so all requests arrive before the first response
+		stream, err := leases.LeaseKeepAlive(clientv3.WithRequireLeader(t.Context()))
+		if err != nil {
+			t.Fatal(err)
+		}
+		began := time.Now()
+		for id := range int64(count) {
+			_ = stream.Send(&pb.LeaseKeepAliveRequest{ID: id + 1}) // Recv has the error
+			time.Sleep(time.Millisecond)
+		}
+		for range count {
+			mustSucceed(t)(stream.Recv())
+		}
+		if took := time.Since(began); took >= 200*time.Millisecond {
+			t.Errorf("the first renewals of a stream took %v of virtual time", took)
+		}
+	})
+}
+
+// A renewal waits for others only if it is a session's, follows a response on its stream, and comes in time.
 func TestWhichRenewalsGather(t *testing.T) {
 	const ms = time.Millisecond
 	membertest.Virtual(t, func(t *testing.T) {

@@ -8,7 +8,7 @@
 // renewal has come first. Most keep-alives take only steps 1, 2 and 6.
 //
 //  1. Stream.Renew takes the keep-alive. A sole voter responds at once if the lease was renewed within lease.Grace.
-//     A keep-alive of a session waits up to 200 ms for others, unless its lease is short of time (gather.go).
+//     A keep-alive of a session waits up to 200 ms for others, unless it may be in a hurry (gather.go).
 //  2. The keep-alives of all streams become one command (renewer.go). The node puts it before other commands. The node
 //     also reads its result from the committed log if the applier is behind (machine.Lookahead).
 //  3. If the result takes long, this member may be the cause. So other members propose the command too, and the first

@@ -9,6 +9,10 @@ import (
 // Each command costs every member a sync, so a thousand sessions could keep a disk busy. But a session does not wait
 // for one response before it renews its next lease. So its keep-alives can wait for others, and share their command.
 // Any other client may renew many leases in turn, and would lose them if each took longer.
+//
+// A Go program can open a stream that looks like a session's, and renew in turn on it. So a keep-alive never waits
+// longer than its client has paused since the last response. Nothing waits before a stream's first response either: a
+// session that has just reconnected may be close to giving its leases up, although the cluster time has stood still.
 
 const (
 	// A keep-alive waits for others for at most maxGatherTime, and at most its TTL divided by gathersPerTTL.
@@ -45,9 +49,9 @@ func (r *Renewer) gatherTime(id ident.LeaseID) time.Duration {
 	return min(maxGatherTime, ttl/gathersPerTTL)
 }
 
-// gather is add for a request that may wait for others.
-func (r *Renewer) gather(q request) {
-	wait := r.gatherTime(q.id)
+// gather is add for a request that may wait for others. Its client has paused since the last response.
+func (r *Renewer) gather(q request, pause time.Duration) {
+	wait := min(pause, r.gatherTime(q.id))
 	if wait == 0 {
 		r.add(q)
 		return

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"sync"
+	"time"
 
 	"holdfast/internal/lib/ident"
 )
@@ -22,7 +23,7 @@ type Stream struct {
 		responses  []Response // for the next call of Take
 		interim    int        // how many of them are interim responses
 		endErr     error      // the error that ends the stream; nil if there is none
-		used       bool       // it has had a request
+		answered   time.Time  // when Take last returned a response; zero before that
 		readDone   bool       // no more requests are read
 	}
 }
@@ -54,9 +55,7 @@ func (s *Stream) Renew(id ident.LeaseID) {
 	s.mu.Lock()
 	s.mu.unanswered++
 	alone := s.mu.unanswered == 1 // with earlier requests open, this one must wait for their responses
-	// KeepAliveOnce can look like a session, but its caller waits. It sends only one request on a stream.
-	mayGather := s.session && s.mu.used
-	s.mu.used = true
+	answered := s.mu.answered
 	s.mu.Unlock()
 	// npm's etcd3 keeps its process alive for a TTL if a later write overtakes the response to its first keep-alive.
 	// If other members could have ended the lease meanwhile, the renewal has to go through the log.
@@ -68,8 +67,9 @@ func (s *Stream) Renew(id ident.LeaseID) {
 			return
 		}
 	}
-	if q := (request{holder: holder{id, s}}); mayGather {
-		s.r.gather(q)
+	// KeepAliveOnce can look like a session, but its caller waits. It sends its only request before any response.
+	if q := (request{holder: holder{id, s}}); s.session && !answered.IsZero() {
+		s.r.gather(q, time.Since(answered))
 	} else {
 		s.r.add(q)
 	}
@@ -115,6 +115,9 @@ func (s *Stream) Take(sent []Response) (responses []Response, over bool, err err
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	responses, s.mu.responses = s.mu.responses, sent[:0]
+	if len(responses) > 0 {
+		s.mu.answered = time.Now()
+	}
 	final := len(responses) - s.mu.interim
 	s.mu.unanswered, s.mu.interim = max(s.mu.unanswered-final, 0), 0
 	return responses, s.mu.readDone && s.mu.unanswered == 0, s.mu.endErr
