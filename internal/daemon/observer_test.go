@@ -131,6 +131,11 @@ func testFaultyObserverLeavesVotersAlone(t *testing.T) {
 	if entries := voter.Node().Status().Index - before; entries > 2 {
 		t.Errorf("an idle leader made %d entries in 10 s beside a dead observer", entries)
 	}
+	api := holdfastpb.NewClusterClient(client.ActiveConnection())
+	_, err := api.RaiseMachineVersion(servertest.Within(t), &holdfastpb.RaiseMachineVersionRequest{Version: 99})
+	if err == nil || !strings.Contains(err.Error(), "observer") || !strings.Contains(err.Error(), observer.Name) {
+		t.Errorf("an upgrade beside a dead observer: %v", err)
+	}
 }
 
 // A planned switch of sites fails no write, and a member that does not keep up gets no vote.

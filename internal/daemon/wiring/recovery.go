@@ -71,6 +71,12 @@ func (m *Member) completeRecovery() error {
 	if err != nil {
 		return err
 	}
+	// The member is alone now. The next start must not take it for a second cluster beside those that wait to rejoin.
+	if m.o.ListedURL != "" {
+		if err := m.dir.SetServedAt([]string{m.o.ListedURL}); err != nil {
+			return err
+		}
+	}
 	if err := m.dir.EndRecoveryPlan(); err != nil {
 		return err
 	}
