@@ -59,6 +59,7 @@ var costMargins = [len(costs{})]struct {
 	flushes:         {"syncs a second", margin{1.15, 0.5}},
 	writtenKB:       {"kB written a second", margin{1.15, 10}},
 	cpuMilliseconds: {"ms of CPU a second", margin{1.2, 1}},
+	zeroKB:          {"kB of zeros in all", margin{1.15, 500}},
 }
 
 // A figure is one row of the report. Less is better.

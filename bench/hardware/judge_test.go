@@ -28,7 +28,7 @@ func TestJudge(t *testing.T) {
 	put := func(o outcome) result { return with("put", o) }
 	renew := func(milliseconds time.Duration) result { return with(renewal, timed(1000, milliseconds)) }
 	good, slow := put(timed(0, 0)), put(timed(1000, 500))
-	cheap, dear := costs{100, 100, 100}, costs{116, 126, 122}
+	cheap, dear := costs{100, 100, 100, 1000}, costs{116, 126, 122, 1660}
 	for _, c := range []struct {
 		name                 string
 		build, release, etcd result
@@ -53,11 +53,12 @@ func TestJudge(t *testing.T) {
 		{"slow renewals", renew(114), renew(114), renew(10), []string{"renew: median in ms is worse than with etcd"}},
 		{"slower renewals", renew(14), renew(10), renew(10),
 			[]string{"renew: median in ms is worse than with release"}},
-		{"only etcd is cheaper", costing(good, costs{115, 124, 120}), costing(good, cheap), good, nil},
+		{"only etcd is cheaper", costing(good, costs{115, 124, 120, 1640}), costing(good, cheap), good, nil},
 		{"costs have risen", costing(good, dear), costing(good, cheap), good, []string{
 			"syncs a second is worse than with release",
 			"kB written a second is worse than with release",
 			"ms of CPU a second is worse than with release",
+			"kB of zeros in all is worse than with release",
 		}},
 		{"the release has done less", costing(good, dear), costing(put(failing(101)), cheap), good, nil},
 	} {

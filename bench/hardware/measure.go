@@ -30,12 +30,15 @@ type result struct {
 }
 
 // costs has a figure for each of the constants below.
-type costs [3]float64
+type costs [4]float64
 
 const (
 	flushes = iota
-	writtenKB
+	writtenKB // without zeros
 	cpuMilliseconds
+	// zeroKB prepares the blocks of a log. One server writes them at its start, and another when it needs them. So
+	// they are counted since the disk was made, and not for each second.
+	zeroKB
 )
 
 // measure runs a pair on a new cluster. The members' logs stay in a new folder of dir.
@@ -118,6 +121,7 @@ func measureWork(ctx context.Context, p pair, c *launch.Cluster, length time.Dur
 	for i := range r.costs {
 		r.costs[i] = (after[i] - before[i]) / seconds
 	}
+	r.costs[zeroKB] = after[zeroKB]
 	return r, nil
 }
 
@@ -127,7 +131,7 @@ func settle(ctx context.Context, c *launch.Cluster) error {
 	before, err := spent(c)
 	for n := 0; err == nil && n < mostIntervals && sleep(ctx, interval); n++ {
 		var now costs
-		if now, err = spent(c); now[writtenKB]-before[writtenKB] < quietKB {
+		if now, err = spent(c); now[writtenKB]+now[zeroKB]-before[writtenKB]-before[zeroKB] < quietKB {
 			break
 		}
 		before = now
@@ -146,7 +150,8 @@ func spent(c *launch.Cluster) (mean costs, err error) {
 			return costs{}, fmt.Errorf("read the costs of %s: %w", m.Name, err)
 		}
 		mean[flushes] += float64(counters.Flushes) / members
-		mean[writtenKB] += float64(counters.WrittenBytes) / 1000 / members
+		mean[writtenKB] += float64(counters.WrittenBytes-counters.ZeroBytes) / 1000 / members
+		mean[zeroKB] += float64(counters.ZeroBytes) / 1000 / members
 		mean[cpuMilliseconds] += stats.Milliseconds(cpu) / members
 	}
 	return mean, nil

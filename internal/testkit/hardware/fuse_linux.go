@@ -80,6 +80,7 @@ func (d *device) answer(request []byte) (r response, wanted bool) {
 	case opWrite:
 		offset, size := extent(in)
 		r.body, r.due = words(8, uint32(size)), d.queue.write(time.Now(), offset, size)
+		d.queue.countZeros(in[writeInBytes:])
 		if part := d.data[offset : offset+size]; !bytes.Equal(part, in[writeInBytes:]) { // so zeros take no memory
 			copy(part, in[writeInBytes:])
 		}

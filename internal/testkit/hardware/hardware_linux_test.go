@@ -79,6 +79,12 @@ func TestDiskIntegration(t *testing.T) {
 	if c := after.Sub(before); c.WrittenBytes/size != 1 || c.ReadBytes < size || c.Flushes == 0 {
 		t.Errorf("after a write and a cold read of 1 MiB, the counters are %+v", c)
 	}
+	check(t, errors.Join(os.WriteFile(name, make([]byte, size), 0o600), d.Sync()))
+	zeroed, err := d.Counters()
+	check(t, err)
+	if after.Sub(before).ZeroBytes >= size || zeroed.Sub(after).ZeroBytes < size {
+		t.Errorf("the counters are %+v after 1 MiB of data, and %+v after 1 MiB of zeros", after, zeroed)
+	}
 }
 
 // A program that is killed with unwritten data on a stalled disk ends, and leaves nothing behind (H3).

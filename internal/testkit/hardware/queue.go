@@ -1,7 +1,9 @@
 package hardware
 
 import (
+	"bytes"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"time"
 )
@@ -10,6 +12,7 @@ import (
 type Counters struct {
 	Reads, ReadBytes     int64
 	Writes, WrittenBytes int64
+	ZeroBytes            int64 // the part of WrittenBytes that is in blocks of only zeros
 	Flushes              int64
 }
 
@@ -20,6 +23,7 @@ func (c Counters) Sub(before Counters) Counters {
 		ReadBytes:    c.ReadBytes - before.ReadBytes,
 		Writes:       c.Writes - before.Writes,
 		WrittenBytes: c.WrittenBytes - before.WrittenBytes,
+		ZeroBytes:    c.ZeroBytes - before.ZeroBytes,
 		Flushes:      c.Flushes - before.Flushes,
 	}
 }
@@ -84,6 +88,22 @@ func (q *queue) write(now time.Time, offset, size int64) time.Time {
 	q.counters.Writes++
 	q.counters.WrittenBytes += size
 	return q.transfer(now, q.model.Write, offset, size)
+}
+
+// zeroBlock is a block of the file system without data.
+var zeroBlock [4096]byte
+
+// countZeros counts the blocks of a write that have only zeros.
+func (q *queue) countZeros(data []byte) {
+	var zeros int64
+	for block := range slices.Chunk(data, len(zeroBlock)) {
+		if bytes.Equal(block, zeroBlock[:]) {
+			zeros += int64(len(block))
+		}
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.counters.ZeroBytes += zeros
 }
 
 func (q *queue) flush(now time.Time) time.Time {
