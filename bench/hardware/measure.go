@@ -33,7 +33,7 @@ type result struct {
 type costs [4]float64
 
 const (
-	flushes = iota
+	flushes   = iota
 	writtenKB // without zeros
 	cpuMilliseconds
 	// zeroKB prepares the blocks of a log. One server writes them at its start, and another when it needs them. So
