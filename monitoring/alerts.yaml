@@ -14,21 +14,32 @@ groups:
           runbook_url: docs/operations/alerts.md#etcdmembersdown
           summary: 'Members of the cluster {{ $labels.job }} are down ({{ $value }}).'
       - alert: etcdInsufficientMembers
-        expr: sum without (instance, pod) (up{job=~".*(etcd|holdfast).*"} == bool 1) < ((count without (instance, pod) (up{job=~".*(etcd|holdfast).*"}) + 1) / 2)
+        # Observers that are up are left out. One that is down looks like a voter, so a leader overrules the count.
+        expr: >-
+          sum without (instance, pod) (up{job=~".*(etcd|holdfast).*"} == bool 1
+          unless holdfast_is_observer{job=~".*(etcd|holdfast).*"} == 1)
+          < (count without (instance, pod) (up{job=~".*(etcd|holdfast).*"}
+          unless holdfast_is_observer{job=~".*(etcd|holdfast).*"} == 1) + 1) / 2
+          unless max without (instance, pod) (etcd_server_is_leader{job=~".*(etcd|holdfast).*"}) == 1
         for: 3m
         labels: {severity: critical}
         annotations:
           runbook_url: docs/operations/alerts.md#etcdinsufficientmembers
           summary: 'The cluster {{ $labels.job }} has lost quorum: only {{ $value }} members are up.'
       - alert: etcdNoLeader
-        expr: etcd_server_has_leader{job=~".*(etcd|holdfast).*"} == 0
+        expr: >-
+          etcd_server_has_leader{job=~".*(etcd|holdfast).*"} == 0
+          unless on (job, instance) holdfast_is_observer{job=~".*(etcd|holdfast).*"} == 1
         for: 1m
         labels: {severity: critical}
         annotations:
           runbook_url: docs/operations/alerts.md#etcdnoleader
           summary: 'The member {{ $labels.instance }} of {{ $labels.job }} has no leader.'
       - alert: etcdHighNumberOfLeaderChanges
-        expr: increase((max without (instance, pod) (etcd_server_leader_changes_seen_total{job=~".*(etcd|holdfast).*"}) or 0 * absent(etcd_server_leader_changes_seen_total{job=~".*(etcd|holdfast).*"}))[15m:1m]) >= 4
+        expr: >-
+          increase((max without (instance, pod) (etcd_server_leader_changes_seen_total{job=~".*(etcd|holdfast).*"}
+          unless holdfast_is_observer{job=~".*(etcd|holdfast).*"} == 1)
+          or 0 * absent(etcd_server_leader_changes_seen_total{job=~".*(etcd|holdfast).*"}))[15m:1m]) >= 4
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -49,7 +60,10 @@ groups:
           runbook_url: docs/operations/alerts.md#etcdhighnumberoffailedgrpcrequests
           summary: '{{ $value }} % of the requests for {{ $labels.grpc_method }} have failed on {{ $labels.instance }}.'
       - alert: etcdMemberCommunicationSlow
-        expr: histogram_quantile(0.99, rate(etcd_network_peer_round_trip_time_seconds_bucket{job=~".*(etcd|holdfast).*"}[5m])) > 0.15
+        expr: >-
+          histogram_quantile(0.99, rate(etcd_network_peer_round_trip_time_seconds_bucket{job=~".*(etcd|holdfast).*"}[5m])) > 0.15
+          unless on (job, instance) holdfast_is_observer{job=~".*(etcd|holdfast).*"} == 1
+          unless on (job, instance, To) holdfast_peer_is_observer{job=~".*(etcd|holdfast).*"} == 1
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -70,7 +84,9 @@ groups:
           runbook_url: docs/operations/alerts.md#etcdhighfsyncdurations
           summary: 'The fsync latency of the log on {{ $labels.instance }} is {{ $value }} s (99th percentile).'
       - alert: etcdHighFsyncDurations
-        expr: histogram_quantile(0.99, rate(etcd_disk_wal_fsync_duration_seconds_bucket{job=~".*(etcd|holdfast).*"}[5m])) > 1
+        expr: >-
+          histogram_quantile(0.99, rate(etcd_disk_wal_fsync_duration_seconds_bucket{job=~".*(etcd|holdfast).*"}[5m])) > 1
+          unless on (job, instance) holdfast_is_observer{job=~".*(etcd|holdfast).*"} == 1
         for: 10m
         labels: {severity: critical}
         annotations:
@@ -84,14 +100,18 @@ groups:
           runbook_url: docs/operations/alerts.md#etcdhighcommitdurations
           summary: 'A batch of changes takes {{ $value }} s to apply on {{ $labels.instance }}.'
       - alert: etcdDatabaseQuotaLowSpace
-        expr: (last_over_time(holdfast_live_bytes{job=~".*(etcd|holdfast).*"}[5m]) or last_over_time(etcd_mvcc_db_total_size_in_use_in_bytes{job=~".*(etcd|holdfast).*"}[5m])) / (last_over_time(etcd_server_quota_backend_bytes{job=~".*(etcd|holdfast).*"}[5m]) > 0) * 100 > 95
+        expr: >-
+          (last_over_time(holdfast_live_bytes{job=~".*(etcd|holdfast).*"}[5m]) or last_over_time(etcd_mvcc_db_total_size_in_use_in_bytes{job=~".*(etcd|holdfast).*"}[5m])) / (last_over_time(etcd_server_quota_backend_bytes{job=~".*(etcd|holdfast).*"}[5m]) > 0) * 100 > 95
+          unless on (job, instance) holdfast_is_observer{job=~".*(etcd|holdfast).*"} == 1
         for: 10m
         labels: {severity: critical}
         annotations:
           runbook_url: docs/operations/alerts.md#etcddatabasequotalowspace
           summary: 'The live data of {{ $labels.instance }} fills {{ $value }} % of its quota: delete keys, or raise --quota-backend-bytes.'
       - alert: etcdExcessiveDatabaseGrowth
-        expr: (predict_linear(holdfast_live_bytes{job=~".*(etcd|holdfast).*"}[4h], 4 * 60 * 60) or predict_linear(etcd_mvcc_db_total_size_in_bytes{job=~".*(etcd|holdfast).*"}[4h], 4 * 60 * 60)) > (etcd_server_quota_backend_bytes{job=~".*(etcd|holdfast).*"} > 0)
+        expr: >-
+          (predict_linear(holdfast_live_bytes{job=~".*(etcd|holdfast).*"}[4h], 4 * 60 * 60) or predict_linear(etcd_mvcc_db_total_size_in_bytes{job=~".*(etcd|holdfast).*"}[4h], 4 * 60 * 60)) > (etcd_server_quota_backend_bytes{job=~".*(etcd|holdfast).*"} > 0)
+          unless on (job, instance) holdfast_is_observer{job=~".*(etcd|holdfast).*"} == 1
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -113,12 +133,24 @@ groups:
           runbook_url: docs/operations/alerts.md#holdfastmemberdiverged
           summary: '{{ $labels.instance }} has committed writes that a leader lacks; it neither serves nor votes. Keep its data directory.'
       - alert: holdfastMemberUnhealthy
-        expr: holdfast_health_fault{job=~".*(etcd|holdfast).*"} == 1
+        expr: >-
+          holdfast_health_fault{job=~".*(etcd|holdfast).*"} == 1
+          unless on (job, instance) holdfast_is_observer{job=~".*(etcd|holdfast).*"} == 1
         for: 1m
         labels: {severity: critical}
         annotations:
           runbook_url: docs/operations/alerts.md#holdfastmemberunhealthy
           summary: '{{ $labels.instance }} cannot serve requests that need a majority: {{ $labels.fault }}. "holdfast status" names the disk or the link.'
+      - alert: holdfastObserverBehind
+        expr: >-
+          holdfast_observer_lag_seconds{job=~".*(etcd|holdfast).*"} > 30
+          or holdfast_observer_lag_seconds{job=~".*(etcd|holdfast).*"} > 0
+          and on (job, instance) holdfast_health_fault{job=~".*(etcd|holdfast).*"} == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          runbook_url: docs/operations/alerts.md#holdfastobserverbehind
+          summary: 'The observer {{ $labels.instance }} is slow or cut off, and {{ $value | humanizeDuration }} behind. The voters are not affected.'
       - alert: holdfastRequestsSlow
         expr: >-
           histogram_quantile(0.99, sum without (success) (rate(etcd_server_request_duration_seconds_bucket{

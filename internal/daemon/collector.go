@@ -49,6 +49,8 @@ func (m *Member) reportMetrics(r metric.Report) {
 			r.Gauge("holdfast_peer_detour", "1 for a peer that does not answer at its peer URLs and is reached over connections that it opens, else 0.",
 				metric.Bool(m.transport.UsesReverseConns(peer.ID)), "To", peer.ID.String())
 			foreign(peer.ID.String(), m.transport.IsForeign(peer.ID))
+			r.Gauge("holdfast_peer_is_observer", "1 for a peer that is an observer, else 0.",
+				metric.Bool(peer.Observer), "To", peer.ID.String())
 		}
 		if urls := m.node.Peers.Redirected(peer.ID); urls != nil {
 			r.Gauge("holdfast_peer_moved", "1 for a peer that --new-addresses has found at these unrecorded URLs.",

@@ -178,14 +178,18 @@ func writeMembers(out io.Writer, s *doctor.Summary) {
 			case m.SilentSeconds > 0:
 				state += " for " + time.Duration(max(m.SilentSeconds, 1)*float64(time.Second)).Round(time.Second).String()
 			}
-			fmt.Fprintf(w, "%s\t%s\t-\t-\t-\t-\t-\n", name, state)
+			fmt.Fprintf(w, "%s\t%s\t-\t-\t-\t-\t-\n", name, withRole(m, state))
 			continue
 		}
 		lag, store, disk := "-", "-", "-"
 		if m.Revision != "" {
 			lag, store = fmt.Sprint(m.Behind), shell.Size(m.Bytes)
 		}
-		if s.Verdict.Finding == "foreign-peer" || s.Verdict.Finding == "cluster-mismatch" {
+		if m.Observer {
+			lag += fmt.Sprintf(" (%v)", time.Duration(m.LagSeconds*float64(time.Second)).Round(100*time.Millisecond))
+		}
+		switch s.Verdict.Finding {
+		case "foreign-peer", "cluster-mismatch", "old-site-runs", "two-recoveries":
 			lag = "-" // the indexes of two clusters cannot be compared
 		}
 		if m.DiskBytes > 0 {
@@ -201,9 +205,18 @@ func writeMembers(out io.Writer, s *doctor.Summary) {
 		default:
 			m.Index += " (committed)"
 		}
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", name, m.Role, lag, m.Index, store, disk, shell.Text(cmp.Or(m.Version, "-")))
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", name, withRole(m, m.Role), lag, m.Index, store, disk,
+			shell.Text(cmp.Or(m.Version, "-")))
 	}
 	_ = w.Flush() // the caller writes to memory
+}
+
+// withRole returns the state of a member for the table. That of an observer says so, because its faults matter less.
+func withRole(m doctor.Member, state string) string {
+	if m.Observer && state != "observer" {
+		return "observer, " + state
+	}
+	return state
 }
 
 // canWait reports whether a finding is left out during an outage. The prefix that grows may be its cause.

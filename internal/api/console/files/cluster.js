@@ -2,7 +2,7 @@
 import { button, dialog, el, empty, fill, problem, row, table } from './dom.js'
 import * as api from './api.js'
 import { ask, textField } from './form.js'
-import { observe } from './health.js'
+import { lag, observe, withRole } from './health.js'
 import { advice } from './overview.js'
 import { renew } from './repeat.js'
 import { count, lasting, shown, size } from './text.js'
@@ -43,9 +43,10 @@ function list(all, look) {
       el('div', { class: 'dim small' }, m.id, ' · ', shown((m.clientURLs ?? m.peerURLs ?? []).join(', ')))]
     const act = api.session.editing ? actions(m, all, look) : null
     if (m.silent) {
-      return el('tr', {}, el('th', { scope: 'row', class: 'main' }, who), el('td', { colspan: 8, class: m.older ? 'dim' : 'bad' }, 'No report: ', shown(m.silent)), columns.at(-1) && el('td', {}, act))
+      return el('tr', {}, el('th', { scope: 'row', class: 'main' }, who), el('td', { colspan: 8, class: m.older ? 'dim' : 'bad' }, m.observer ? 'Observer. ' : null,
+        'No report: ', shown(m.silent)), columns.at(-1) && el('td', {}, act))
     }
-    return row(columns, [who, m.role, shown(m.version), count(m.behind), count(m.revision), size(m.bytes),
+    return row(columns, [who, withRole(m, m.role), shown(m.version), lag(m), count(m.revision), size(m.bytes),
       [size(m.freeBytes), el('span', { class: 'dim' }, ' of ' + size(m.diskBytes))], lasting(Date.now() / 1000 - m.started),
       dataState(m), act])
   }))
@@ -67,6 +68,7 @@ function actions(m, list, look) {
   if (m.role === 'diverged') return null // it refuses a repair, because its data may be the newest
   if (m.quarantined) return button('Repair', () => confirm('Repair ' + m.name + '?', 'It discards its data and copies it from the other members. It serves clients again when the copy is verified.', 'Repair',
     () => api.send('repair', { id: m.id }), look))
+  if (m.observer) return null // it is not meant to vote; “holdfast member roles” changes that
   if (m.learner) {
     const gone = list.filter(o => o.silent && !o.older && !o.learner)
     return m.silent ? [m.name ? null : button('How to start it', () => start(m)), ' ', remove(m, look)] : gone.length === 1

@@ -2,6 +2,7 @@
 import { el, fill } from './dom.js'
 import * as api from './api.js'
 import { renew, repeat } from './repeat.js'
+import { count, lasting } from './text.js'
 
 /**
  * @typedef {{health: string, sentence: string, source: string, steps: {text: string, command?: string}[], next: string}} Verdict
@@ -102,3 +103,19 @@ api.whenSession(s => {
   health = {}
   draw()
 })
+
+/**
+ * withRole returns the state of a member for a table. That of an observer says so, because its faults matter less.
+ * @param {{observer?: boolean}} m
+ * @param {string} state
+ */
+export const withRole = (m, state) => m.observer && state !== 'observer' ? 'observer, ' + state : state
+
+/**
+ * lag says how far a member is behind: in entries, and for an observer also in time.
+ * @param {{behind: number, observer?: boolean, lagSeconds?: number}} m
+ */
+export function lag({ behind, observer, lagSeconds = 0 }) {
+  if (!observer) return count(behind)
+  return count(behind) + ' (' + (lagSeconds < 10 ? lagSeconds.toFixed(1) + ' s' : lasting(lagSeconds)) + ')'
+}

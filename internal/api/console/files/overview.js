@@ -2,7 +2,7 @@
 import { el, problem, row, table } from './dom.js'
 import * as api from './api.js'
 import { eventList, gapList, readEvents } from './events.js'
-import { observe, words } from './health.js'
+import { lag, observe, withRole, words } from './health.js'
 import { renew, repeat } from './repeat.js'
 import { count, lasting, plural, shown, size } from './text.js'
 
@@ -61,10 +61,11 @@ function members(s) {
   const columns = [['Member', 'main'], ['Role'], ['Lag', 'number'], ['Raft index', 'number'], ['DB size', 'number'], ['Disk free', 'number'], ['Version']]
   return el('section', { 'aria-label': 'Members' }, el('h2', {}, 'Members'), table(columns, s.members.map(m => {
     const who = [shown(m.name || m.id), m.id === api.session.id ? el('span', { class: 'dim' }, ' (this one)') : null]
-    const bad = text => el('span', { class: 'bad' }, text)
-    if (!m.role) return row(columns, [who, m.older ? 'up, no report' : bad(!m.name ? 'not started' : 'no answer' + (m.silentSeconds ? ' for ' + lasting(Math.max(1, m.silentSeconds)) : ''))])
+    const bad = text => el('span', { class: 'bad' }, withRole(m, text))
+    const silence = 'no answer' + (m.silentSeconds ? ' for ' + lasting(Math.max(1, m.silentSeconds)) : '')
+    if (!m.role) return row(columns, [who, m.older ? withRole(m, 'up, no report') : bad(m.name ? silence : 'not started')])
     const unwell = m.stalled || m.role === 'no leader' || m.role === 'diverged'
-    return row(columns, [who, m.quarantined ? bad('quarantined') : unwell ? bad(m.stalled || m.role) : m.role, count(m.behind),
+    return row(columns, [who, m.quarantined ? bad('quarantined') : unwell ? bad(m.stalled || m.role) : m.role, lag(m),
       count(m.index) + (m.term && s.verdict.health === 'unavailable' ? ' (term ' + m.term + ')' : ''), size(m.bytes),
       [size(m.freeBytes), el('span', { class: 'dim' }, ' of ' + size(m.diskBytes))], shown(m.version)])
   })))

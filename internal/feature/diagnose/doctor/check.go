@@ -27,12 +27,15 @@ func checkAll(f *facts) *findingList {
 	members := withoutDiverged(f.responding())
 	f.compareMembers(r, members)
 	f.checkMoved(r, members)
-	f.checkHealth(r, members)
+	f.checkHealth(r, f.withoutObservers(members))
+	f.checkObservers(r, members)
 	f.checkAddresses(r)
 	f.checkSecrets(r, members)
 	f.checkKeys(r)
 	f.checkBackups(r)
 	f.checkPeerLists(r, members)
+	f.checkMarks(r, members)
+	f.checkCopies(r)
 	for _, m := range members {
 		f.checkOwnState(r, m)
 	}
@@ -89,9 +92,9 @@ func (f *facts) checkQuorum(r *findingList) {
 		f.addSilent(r, m)
 	}
 	for _, member := range f.members {
-		if len(member.ClientURLs) == 0 && !f.runs(member) {
-			where := strings.Join(member.PeerURLs, " and ")
-			r.add("member-silent", "endpoint", where, "cause", "it has not run yet, or has not reached the others")
+		const cause = "it has not run yet, or has not reached the others"
+		if len(member.ClientURLs) == 0 && !f.runs(member) && !f.addSilentObserver(r, member, cause) {
+			r.add("member-silent", "endpoint", strings.Join(member.PeerURLs, " and "), "cause", cause)
 		}
 	}
 	voters, missing := f.votes()
@@ -102,7 +105,7 @@ func (f *facts) checkQuorum(r *findingList) {
 
 // compareMembers reports members that differ in cluster, term, version, hash, clock or progress, and even voter counts.
 func (f *facts) compareMembers(r *findingList, members []*endpointState) {
-	foreign := f.checkForeignPeers(r, members)
+	foreign := f.checkHistories(r, members) || f.checkForeignPeers(r, members)
 	if ids, text := groupBy(members, (*endpointState).cluster); len(ids) > 1 {
 		r.add("cluster-mismatch", "clusters", text)
 		return // members of different clusters cannot be compared further
@@ -110,7 +113,7 @@ func (f *facts) compareMembers(r *findingList, members []*endpointState) {
 	if foreign {
 		return
 	}
-	if terms, text := groupBy(members, (*endpointState).term); len(terms) > 1 {
+	if terms, text := groupBy(f.withoutObservers(members), (*endpointState).term); len(terms) > 1 {
 		r.add("terms-differ", "terms", text)
 	}
 	if versions, text := groupBy(members, func(m *endpointState) string { return m.status.Version }); len(versions) > 1 {
@@ -181,6 +184,7 @@ func (f *facts) checkLag(r *findingList, members []*endpointState) {
 	for _, m := range members {
 		behind := int64(highest - m.status.RaftAppliedIndex)
 		switch {
+		case f.observes(m.id): // checkObservers reports it
 		case m.status.IsLearner && behind > f.limits.Lag:
 			r.add("learner-behind", "endpoint", m.endpoint, "entries", fmt.Sprint(behind))
 		case m.status.IsLearner:

@@ -57,6 +57,9 @@ func (f *facts) checkForeignPeers(r *findingList, members []*endpointState) bool
 		} else if slices.ContainsFunc(members, (*endpointState).wasRestored) {
 			advice = adviceFinishRestore + advice
 		}
+		if f.reporter().recoveries() > 0 {
+			advice = adviceForeignAfterRecovery + advice
+		}
 		r.addAdvised("foreign-peer", advice, "name", name, "others", enumerate(most), "restored", enumerate(restored))
 	}
 	return most != nil

@@ -3,6 +3,7 @@ package doctor
 import (
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -149,7 +150,10 @@ func (f *facts) checkMember(r *findingList, m *endpointState) {
 	// A learner never forgets its leader. Its reads also fail while it catches up, but then a member with a quorum reports it.
 	_, reportedIn := f.reportOf(m.id)
 	leaderless := m.status.Leader == 0 || m.status.IsLearner && !m.hasQuorum() && (reportedIn != f.overview || !f.hasQuorum())
-	if leaderless && f.quarantineBlocksElection() {
+	observer := f.observes(m.id)
+	if observer && f.hasQuorum() {
+		leaderless = m.status.Leader == 0 // checkObservers reports that
+	} else if leaderless && f.quarantineBlocksElection() {
 		f.addNoQuorum(r, "no-leader", "endpoint", m.endpoint)
 	} else if leaderless && r.find("member-moved") != nil {
 		r.addAdvised("no-leader", "Record the new addresses of the members first.", "endpoint", m.endpoint)
@@ -180,7 +184,7 @@ func (f *facts) checkMember(r *findingList, m *endpointState) {
 	f.checkGrowth(r)
 	used := m.liveBytes()
 	// A negative value means that there is no quota.
-	if quota := m.status.DbSizeQuota; quota > 0 && float64(used) > f.limits.QuotaShare*float64(quota) {
+	if quota := m.status.DbSizeQuota; quota > 0 && !observer && float64(used) > f.limits.QuotaShare*float64(quota) {
 		r.add("near-quota", "endpoint", m.endpoint, "share", fmt.Sprintf("%.0f%%", 100*float64(used)/float64(quota)), "used", shell.Size(used), "quota", shell.Size(quota))
 	}
 }
@@ -227,12 +231,20 @@ func (f *facts) checkMetrics(r *findingList, m *endpointState) {
 			r.add(id, "endpoint", m.endpoint)
 		}
 	}
-	f.checkLeaderChanges(r, m)
+	observer := f.observes(m.id)
+	if !observer { // it counts each return of its link as a change
+		f.checkLeaderChanges(r, m)
+	}
 	free, ok := m.metrics.get("holdfast_disk_free_bytes")
 	reserve, _ := setting("min-free-bytes")
 	total := m.metrics.value("holdfast_disk_total_bytes")
 	if ok && free < max(float64(f.limits.freeBytes(uint64(total))), 2*reserve) {
-		r.add("little-disk-space", "endpoint", m.endpoint, "free", shell.Size(int64(free)), "reserve", shell.Size(int64(reserve)))
+		id := "little-disk-space"
+		if observer {
+			id = "observer-disk-space"
+		}
+		r.add(id, "endpoint", m.endpoint, "name", f.nameAt(m), "free", shell.Size(int64(free)),
+			"reserve", shell.Size(int64(reserve)))
 	}
 	if pending := m.metrics.value("etcd_server_proposals_pending"); int(pending) > f.limits.Pending {
 		r.add("proposals-pending", "endpoint", m.endpoint, "count", fmt.Sprint(pending))
@@ -262,7 +274,9 @@ func (f *facts) checkPeers(r *findingList, m *endpointState) {
 	longest := 0.0
 	for _, peer := range m.metrics.values(histogram+"_bucket", "To") {
 		at, count := m.metrics.p99("holdfast_recent_peer_round_trip", histogram, "To", peer)
-		if count < float64(f.limits.Observations) {
+		// An observer may be far away, and takes no part in elections.
+		id, _ := strconv.ParseUint(peer, 16, 64)
+		if count < float64(f.limits.Observations) || f.observes(m.id) || f.observes(id) {
 			continue
 		}
 		longest = max(longest, at)

@@ -45,6 +45,9 @@ func (f *facts) checkReclaiming(r *findingList, m *endpointState) {
 // checkForecast reports space that will run out. Once it has, other findings say so.
 func (f *facts) checkForecast(r *findingList, m *endpointState) {
 	for _, limit := range []string{"disk", "quota"} {
+		if limit == "quota" && f.observes(m.id) {
+			continue // it has none
+		}
 		if left, ends := m.timeLeft(limit); ends && left > 0 && !m.hasNoSpaceAlarm() {
 			r.add(limit+"-filling", "endpoint", m.endpoint, "time", formatDuration(left))
 		}

@@ -7,7 +7,8 @@ import (
 )
 
 // conditions is the table of everything that is looked for, within each severity in the order in which it is said.
-var conditions = slices.Concat(clusterConditions, memberConditions, connectionConditions, secretConditions, keyConditions, peerListConditions, directoryConditions)
+var conditions = slices.Concat(siteConditions, clusterConditions, memberConditions, connectionConditions,
+	secretConditions, keyConditions, peerListConditions, directoryConditions)
 
 // clusterConditions are about the members together.
 var clusterConditions = []Condition{

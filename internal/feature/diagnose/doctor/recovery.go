@@ -26,16 +26,19 @@ const (
 	adviceNoSoundSurvivor = adviceBringBack +
 		"Every member that answers is in quarantine, and cannot start a new cluster. Only if no other member's data survives, " +
 		"stop all members and restore the archive or the last backup: \"holdfast restore SOURCE --data-dir=new.holdfast\"."
-	adviceNoQuorum = adviceBringBack +
-		"Only if they are lost for good, compare the raft index of all survivors while they run. {highest}\n" +
+	adviceCompareSurvivors = "Only if they are lost for good, compare the raft index of all survivors " +
+		"while they run. {highest}\n"
+	adviceNoQuorum = adviceBringBack + adviceCompareSurvivors +
 		"Stop all survivors, and make sure that the lost members stay down.\n" +
 		"Start the survivor with the highest index once with --force-new-cluster. Writes that only the lost members had are lost.\n"
 	adviceNewerArchive = adviceBringBack +
 		"Only if they are lost for good, use the archive. It reaches revision {archived}, but {name}, the best survivor that answers, " +
 		"is at revision {revision}. A new cluster from that member would lose acknowledged writes.\n" +
 		"Stop all survivors, move their data directories away and keep them. Make sure that the lost members stay down.\n" +
-		"Restore one member, with --encryption-key if it has one. Start it, then let the others join empty: \"holdfast restore ARCHIVE --data-dir=DIRECTORY\".\n" +
-		"If the restore fails, start the best survivor once with its old data and --force-new-cluster. {highest}"
+		"Restore one member, with --encryption-key if it has one. Start it, then let the others join empty: " +
+		"\"holdfast restore ARCHIVE --data-dir=DIRECTORY\".\n"
+	adviceForceInstead = "If the restore fails, start the best survivor once with its old data " +
+		"and --force-new-cluster. {highest}"
 	adviceGrowAgain      = "Remove that flag, and add members with empty data directories: \"holdfast member add NAME --learner --peer-urls=URL\"."
 	adviceGrowAgainPeers = "Remove that flag, and start the other members of --peers with empty data directories, never with their old data. They join by themselves."
 
@@ -149,8 +152,12 @@ func (f *facts) addNoQuorum(r *findingList, id string, pairs ...string) {
 	if best != nil {
 		highest = fmt.Sprintf("Of those that answer now, %s has the highest: %d.", f.nameAt(best), f.logEnd(best)[1])
 	}
+	instead := adviceForceInstead
+	if f.canRecover(best) {
+		advice, instead = adviceRecover, adviceRecoverInstead
+	}
 	if archived := best.archiveAhead(); archived > 0 {
-		advice = adviceNewerArchive
+		advice = adviceNewerArchive + instead
 		pairs = append(pairs, "archived", fmt.Sprint(archived), "name", f.nameAt(best), "revision", fmt.Sprint(best.status.Header.Revision))
 	} else if best != nil && f.overview.GetArchive() {
 		highest += best.describeArchiveComparison()
@@ -165,6 +172,9 @@ func (f *facts) addNoQuorum(r *findingList, id string, pairs ...string) {
 		if len(quarantined) == len(f.responding()) && len(unreported) == 0 {
 			advice = adviceNoSoundSurvivor
 		}
+	}
+	if best != nil && len(f.withoutObservers(f.responding())) == 0 {
+		advice = adviceOnlyObservers + advice
 	}
 	_, missing := f.votes()
 	r.addAdvised(id, advice, append(pairs, "missing", cmp.Or(enumerate(missing), "the other members"), "highest", highest)...)
@@ -233,6 +243,9 @@ func (m *endpointState) describeArchiveComparison() string {
 func (f *facts) addSilent(r *findingList, m *endpointState) {
 	pairs := []string{"endpoint", m.endpoint, "cause", m.err.Error()}
 	i := slices.IndexFunc(f.members, func(member *pb.Member) bool { return member.ID == m.id || slices.ContainsFunc(member.ClientURLs, m.is) })
+	if i >= 0 && f.addSilentObserver(r, f.members[i], m.err.Error()) {
+		return
+	}
 	if i < 0 || f.runs(f.members[i]) || !f.hasQuorum() {
 		r.add("member-silent", pairs...)
 		return

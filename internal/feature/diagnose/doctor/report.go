@@ -101,7 +101,8 @@ func (m *endpointState) take(r *holdfastpb.MemberReport, overview *holdfastpb.Ov
 // dead leader for an election timeout, and a learner forever.
 func (m *endpointState) hasQuorum() bool {
 	if !m.responded() {
-		return m.metrics.on("etcd_server_has_leader") && !m.metrics.on("etcd_server_is_learner")
+		forgets := !m.metrics.on("etcd_server_is_learner") || m.metrics.on("holdfast_is_observer")
+		return m.metrics.on("etcd_server_has_leader") && forgets
 	}
 	return m.outdated() || m.status.Leader != 0 && !slices.ContainsFunc(m.unready, func(check string) bool { return strings.HasPrefix(check, "linearizable_read") })
 }
@@ -122,7 +123,8 @@ func (f *facts) overviews() (all []*holdfastpb.OverviewResponse) {
 }
 
 // adopt chooses among several members' views of the cluster the one most likely to be current: that of a member with a quorum, or
-// else of the one with the highest applied index. It sets f.overview to it, and f.members to its member list.
+// else of the one with the highest applied index. A recovered history comes before the one that it has replaced.
+// It sets f.overview to that view, and f.members to its member list.
 func (f *facts) adopt(overviews []*holdfastpb.OverviewResponse) {
 	if len(overviews) == 0 {
 		return
@@ -133,9 +135,9 @@ func (f *facts) adopt(overviews []*holdfastpb.OverviewResponse) {
 			return nil
 		}
 		if own.hasQuorum() {
-			return []uint64{1}
+			return []uint64{uint64(own.recoveries()), 1}
 		}
-		return []uint64{0, own.status.RaftAppliedIndex}
+		return []uint64{uint64(own.recoveries()), 0, own.status.RaftAppliedIndex}
 	}
 	f.overview = slices.MaxFunc(overviews, func(a, b *holdfastpb.OverviewResponse) int { return slices.Compare(rank(a), rank(b)) })
 	f.members = nil

@@ -37,7 +37,7 @@ type Member struct {
 	ClientURLs []string `json:"clientURLs"`
 	PeerURLs   []string `json:"peerURLs"`
 	Learner    bool     `json:"learner"`
-	Role       string   `json:"role"`             // leader, follower, learner or "no leader"; empty if its state is unknown
+	Role       string   `json:"role"`             // leader, follower, learner, observer or "no leader"; may be empty
 	Silent     string   `json:"silent,omitempty"` // why its state is unknown
 	Older      bool     `json:"older,omitempty"`  // it runs nevertheless
 	// SilentSeconds is the time since it last answered the member that reports; 0 if that is unknown.
@@ -54,6 +54,9 @@ type Member struct {
 	Quarantined   bool          `json:"quarantined"`       // its data differs from the majority's
 	Stalled       string        `json:"stalled,omitempty"` // log-stalled, applier-stalled or loop-stalled
 	Certificates  []Certificate `json:"certificates,omitempty"`
+
+	Observer   bool    `json:"observer,omitempty"`   // Learner is set too, as in etcd's API
+	LagSeconds float64 `json:"lagSeconds,omitempty"` // since an observer last had all that the leader had
 }
 
 // Certificate is one that a member shows.
@@ -138,6 +141,9 @@ func summarize(f *facts) *Summary {
 		{"Following", describeFollowing(s.Following, len(f.overview.GetFences()) > 0)},
 		{"Certificates", f.describeCertificates(s.Members)},
 	}
+	if recoveries := f.describeRecoveries(); recoveries != "" {
+		s.Facts = append(s.Facts, Fact{"Recovered", recoveries})
+	}
 	if pinned := describePinned(members); pinned != "" {
 		s.Facts = append(s.Facts, Fact{"Pinned space", pinned})
 	}
@@ -162,6 +168,7 @@ func (f *facts) listMembers() []Member {
 	list := []Member{}
 	for _, member := range f.members {
 		v := Member{ID: fmt.Sprintf("%x", member.ID), Name: member.Name, ClientURLs: member.ClientURLs, PeerURLs: member.PeerURLs, Learner: member.IsLearner}
+		v.Observer = f.observes(member.ID)
 		if m := f.stateOf(member.ID); m != nil {
 			v.fill(m, front)
 		} else {
@@ -176,6 +183,7 @@ func (f *facts) listMembers() []Member {
 	for _, m := range f.endpoints {
 		if _, ours := m.metrics.get("etcd_server_has_leader"); len(f.members) == 0 && (ours || m.responded()) {
 			v := Member{Name: m.endpoint, ClientURLs: []string{m.endpoint}}
+			v.Observer = m.metrics.on("holdfast_is_observer")
 			v.fill(m, front)
 			list = append(list, v)
 		}
@@ -208,7 +216,9 @@ func (v *Member) fill(m *endpointState, maxApplied uint64) {
 	switch {
 	case m.diverged():
 		v.Role = "diverged"
-	case learner:
+	case v.Observer && hasLeader:
+		v.Role = "observer"
+	case learner && !v.Observer:
 		v.Role = "learner"
 	case isLeader:
 		v.Role = "leader"
@@ -221,6 +231,7 @@ func (v *Member) fill(m *endpointState, maxApplied uint64) {
 		v.Index, v.Term = strconv.FormatUint(d.LastIndex, 10), strconv.FormatUint(d.LastTerm, 10)
 	}
 	v.FreeBytes, v.DiskBytes, v.Started = metric("holdfast_disk_free_bytes"), metric("holdfast_disk_total_bytes"), metric("process_start_time_seconds")
+	v.LagSeconds = m.observerLag().Seconds()
 	v.Quarantined, v.Certificates = m.quarantined(), m.ownCertificates()
 	if fault := m.fault(); fault != health.None && !fault.OfLinks() {
 		v.Stalled = fault.String()

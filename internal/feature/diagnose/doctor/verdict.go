@@ -50,6 +50,9 @@ var urgent = []string{"no-endpoint-answers", "foreign-peer", "cluster-mismatch",
 	"fenced", "alarm-no-space", "member-disk-full", "member-stalled", "address-taken", "member-moved",
 	"member-silent", "link-cut"}
 
+// splitByRecovery lists the findings that say that two histories run. They explain most others.
+var splitByRecovery = []string{"old-site-runs", "two-recoveries"}
+
 // judge condenses the sorted findings into the verdict: the cluster's health, one sentence, and the steps for the finding to act
 // on first. That is the first one that occurs in a list of priorities, which depends on whether there is a leader and whether any
 // member answers; otherwise the most severe.
@@ -71,6 +74,7 @@ func (f *facts) judge(r *findingList) Verdict {
 			priorities = append([]string{"quarantined"}, priorities...)
 		}
 	}
+	priorities = slices.Concat(splitByRecovery, priorities)
 	// The usual advice for a lost quorum could destroy the only copy of a diverged member's writes.
 	for _, id := range append([]string{"diverged"}, priorities...) {
 		if found := r.find(id); found != nil {
@@ -98,6 +102,8 @@ func (f *facts) judge(r *findingList) Verdict {
 		v.Next = shell.ToCluster(f.connectionFlags, "doctor")
 		return v
 	case first.ID == "diverged", first.ID == "member-moved": // the member is up, but its vote does not count
+		v.Sentence = first.Sentence
+	case slices.Contains(splitByRecovery, first.ID): // the votes are those of one side
 		v.Sentence = first.Sentence
 	case v.Sentence == "" || slices.Contains([]string{"no-quorum", "cluster-mismatch", "foreign-peer", "member-disk-full", "member-stalled", "link-cut"}, first.ID):
 		v.Sentence = first.Sentence

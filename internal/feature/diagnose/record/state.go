@@ -63,6 +63,9 @@ func (s State) reportMembers(before []member.Member, sink event.Sink) {
 	}
 	for _, m := range s.Members {
 		switch i := indexIn(before, m.ID); {
+		case m.Observer && (i < 0 || !before[i].Observer):
+			// It may have joined as one, or have been a voter or a learner between two states.
+			report(m, "became an observer")
 		case i < 0 && m.Learner:
 			report(m, "was added as a learner")
 		case i < 0, before[i].Learner && !m.Learner:

@@ -1,0 +1,256 @@
+package doctor
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/dustin/go-humanize/english"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"holdfast/internal/cluster/health"
+	"holdfast/internal/lib/shell"
+)
+
+const (
+	votersUnaffected = " That does not affect the voters."
+
+	// adviceRecover replaces adviceNoQuorum where "holdfast recover" works.
+	adviceRecover = adviceBringBack + adviceCompareSurvivors +
+		"Make sure that the lost members stay down. " +
+		"Until they meet the recovered one, they can acknowledge writes.\n" +
+		"Stop only the survivor with the highest index, voter or observer. As its user and with its settings, run " +
+		"\"holdfast recover\" there, and start it. The others rejoin. Writes that it lacks are lost."
+	adviceRecoverInstead = "If the restore fails, put the old data of the best survivor back. With its settings, run " +
+		"\"holdfast recover --discard-newer\" there, and start it. {highest}"
+	adviceOnlyObservers = "Only observers answer. If they are merely cut off, the voters still serve. "
+
+	adviceStopOneRecovery = "keep the side whose writes matter more. Stop the members of the other side, move their " +
+		"data away and keep it, and start them again. They join empty."
+	// A recovered member reports only that another cluster answers, and not which history that has.
+	adviceForeignAfterRecovery = "This cluster was recovered. If the other side is the old site, stop its members " +
+		"now, because what they acknowledge is lost. Start them when both sides reach each other, and they rejoin.\n" +
+		"If the other side was recovered too, " + adviceStopOneRecovery + "\nIn any other case: "
+)
+
+// siteConditions are about observers and recoveries. A fault of an observer is only a warning.
+var siteConditions = []Condition{
+	{"old-site-runs", Error,
+		"The cluster was recovered at {recovered}, but the old history still runs at {old}. Writes there are lost.",
+		"Stop {old} now, and point all clients at the recovered members. " +
+			"Only if the cluster was restored or bootstrapped again after that recovery, stop {recovered} instead.\n" +
+			"Start the stopped members when both sides reach each other. " +
+			"Those of the old site keep their files in removed/, and rejoin. Then check again: \"holdfast status\"."},
+	{"two-recoveries", Error,
+		"The cluster was recovered twice, and clients may write to both: {one} and {other} have different histories.",
+		"Neither side stops by itself, so " + adviceStopOneRecovery + " Then check again: \"holdfast status\"."},
+	{"one-copy", Warning, "After the recovery, only {name} has the data.",
+		"Start the other members of the peer list; they copy it by themselves. If there are none, take a backup now."},
+	{"observer-silent", Warning, "The observer {name} does not answer: {cause}." + votersUnaffected,
+		"Start it, or check its log and the network. If it is not coming back, take it out of the peer list, " +
+			"or without a list remove it: \"holdfast member remove {id}\"."},
+	{"observer-cut-off", Warning, "The observer {name} has no leader, and its data is {lag} old." + votersUnaffected,
+		"Check the network between it and the voters, in both directions, at the ports of their peer URLs. " +
+			"Until then it answers only serializable reads."},
+	{"observer-stalled", Warning, "The observer {name} cannot serve: {reason}." + votersUnaffected,
+		"Check its disk for space and errors, and the load of its machine. It then catches up by itself."},
+	{"observer-behind", Warning, "The observer {name} is {lag} behind." + votersUnaffected,
+		"Check its disk, its CPU and its link to the leader. A recovery from it would lose the writes that it lacks."},
+	{"observer-link-cut", Warning, "The link between the observer {name} and {other} does not work." + votersUnaffected,
+		"Check the network and the firewalls between the machines, in both directions, at their peer ports."},
+	{"observer-disk-space", Warning, "Only {free} are free on the disk of the observer {name}." + votersUnaffected,
+		"Free up space or enlarge the disk: below {reserve} the observer falls behind and sends its clients away."},
+	{"marks-differ", Warning, "The marks in the peer list of {holders} differ from the roles: {differences}.",
+		"Update the list, so that exactly the observers have the mark :observer. The roles stay as they are. " +
+			"The marks matter if all voters lose their disks, because the unmarked members then bootstrap a cluster."},
+}
+
+// observerLagLimit is the lag above which an observer is reported. A healthy one has well under a second.
+const observerLagLimit = 10 * time.Second
+
+// observes reports whether the member with an id is an observer. etcd's API shows one as a learner.
+func (f *facts) observes(id uint64) bool {
+	for _, r := range f.overview.GetMembers() {
+		if r.GetMember().GetId() == id {
+			return r.Member.IsObserver
+		}
+	}
+	return slices.ContainsFunc(f.endpoints, func(m *endpointState) bool {
+		return m.id == id && m.metrics.on("holdfast_is_observer") ||
+			m.metrics.on("holdfast_peer_is_observer", "To", fmt.Sprintf("%x", id))
+	})
+}
+
+// withoutObservers returns the members that vote, or are meant to.
+func (f *facts) withoutObservers(members []*endpointState) []*endpointState {
+	return slices.DeleteFunc(slices.Clone(members), func(m *endpointState) bool { return f.observes(m.id) })
+}
+
+// observerLag returns for how long an observer has not had all that the leader has.
+func (m *endpointState) observerLag() time.Duration {
+	return time.Duration(m.metrics.value("holdfast_observer_lag_seconds") * float64(time.Second))
+}
+
+// addSilentObserver reports a member that does not run, if it is an observer and the voters do without it.
+func (f *facts) addSilentObserver(r *findingList, member *pb.Member, cause string) (added bool) {
+	if !f.observes(member.ID) || !f.hasQuorum() {
+		return false
+	}
+	r.add("observer-silent", "name", nameOf(member), "cause", cause, "id", fmt.Sprintf("%x", member.ID))
+	return true
+}
+
+// checkObservers reports the most basic fault of each observer that answers.
+func (f *facts) checkObservers(r *findingList, members []*endpointState) {
+	for _, m := range members {
+		if !f.observes(m.id) {
+			continue
+		}
+		name, fault, lag := f.nameAt(m), m.fault(), m.observerLag()
+		behind := int64(highestApplied(members) - m.status.RaftAppliedIndex)
+		switch {
+		case fault != health.None && !fault.OfLinks():
+			r.add("observer-stalled", "name", name, "reason", health.State{Fault: fault}.Reason())
+		case !f.hasQuorum(): // the fault is the cluster's
+		case m.status.Leader == 0:
+			r.add("observer-cut-off", "name", name, "lag", formatAge(lag))
+		case lag > observerLagLimit:
+			r.add("observer-behind", "name", name, "lag", formatAge(lag))
+		case behind > f.limits.Lag:
+			r.add("observer-behind", "name", name, "lag", fmt.Sprint(behind, " entries"))
+		default:
+			for _, other := range members {
+				if m.hasLost(other) && other.hasLost(m) && !m.opposes(other) && other.status.Leader != 0 {
+					r.add("observer-link-cut", "name", name, "other", f.nameAt(other))
+				}
+			}
+		}
+	}
+}
+
+// checkMarks reports peer lists whose marks differ from the roles. A learner is on its way to a role, and is left out.
+func (f *facts) checkMarks(r *findingList, members []*endpointState) {
+	holders := map[string][]string{}
+	var kinds []string
+	for _, m := range members {
+		var unmarked, marked []string
+		for _, member := range f.members {
+			in := func(list []string) bool {
+				return slices.ContainsFunc(member.PeerURLs, func(u string) bool { return slices.Contains(list, u) })
+			}
+			switch hasMark := in(m.details.GetMarkedPeers()); {
+			case hasMark && !member.IsLearner:
+				marked = append(marked, nameOf(member))
+			case !hasMark && in(m.details.GetPeers()) && f.observes(member.ID):
+				unmarked = append(unmarked, nameOf(member))
+			}
+		}
+		var parts []string
+		if slices.Sort(marked); marked != nil {
+			parts = append(parts, enumerate(marked)+english.PluralWord(len(marked), " votes", " vote")+" with a mark")
+		}
+		if slices.Sort(unmarked); unmarked != nil {
+			verb := english.PluralWord(len(unmarked), " observes", " observe")
+			parts = append(parts, enumerate(unmarked)+verb+" without a mark")
+		}
+		if text := strings.Join(parts, "; "); text != "" {
+			kinds, holders[text] = append(kinds, text), append(holders[text], f.nameAt(m))
+		}
+	}
+	for _, text := range kinds {
+		names := enumerate(slices.Sorted(slices.Values(holders[text])))
+		if len(holders[text]) == len(members) {
+			names = "every member that answers"
+		}
+		r.add("marks-differ", "holders", names, "differences", text)
+	}
+}
+
+// recoveries returns how many recoveries have made the member's history. m may be nil.
+func (m *endpointState) recoveries() uint32 {
+	if m == nil {
+		return 0
+	}
+	return m.details.GetRecoveries()
+}
+
+// reporter returns the member whose overview the facts rest on, or nil.
+func (f *facts) reporter() *endpointState { return f.stateOf(f.overview.GetHeader().GetMemberId()) }
+
+// checkCopies reports a recovered cluster in which no second member has fetched the store yet.
+func (f *facts) checkCopies(r *findingList) {
+	if m := f.reporter(); m.recoveries() == 0 || len(m.details.Peers) == 1 { // one member may be all that is wanted
+		return
+	}
+	copies := slices.DeleteFunc(slices.Clone(f.members), func(member *pb.Member) bool {
+		if m := f.stateOf(member.ID); m != nil {
+			return m.status.RaftAppliedIndex == 0
+		}
+		return member.IsLearner && len(member.ClientURLs) == 0
+	})
+	if len(copies) == 1 {
+		r.add("one-copy", "name", nameOf(copies[0]))
+	}
+}
+
+// checkHistories reports members that a recovery has separated, and returns whether there are any. They have the same
+// cluster id, and may not know of each other, so only a client that reaches both can tell.
+func (f *facts) checkHistories(r *findingList, members []*endpointState) bool {
+	newest := f.reporter()
+	if newest.recoveries() == 0 {
+		return false
+	}
+	var recovered, old, apart []string
+	for _, m := range members {
+		name := cmp.Or(ownReport(m.overview).GetMember().GetName(), f.nameAt(m))
+		switch {
+		case m.details == nil || m.cluster() != newest.cluster():
+		case m.recoveries() < newest.recoveries():
+			old = append(old, name)
+		case f.member(m.id) == nil && m.hasQuorum() && !m.lists(newest.id):
+			apart = append(apart, name)
+		default:
+			recovered = append(recovered, name)
+		}
+	}
+	sorted := func(names []string) string { return enumerate(slices.Sorted(slices.Values(names))) }
+	if old != nil {
+		r.add("old-site-runs", "recovered", sorted(recovered), "old", sorted(old))
+	}
+	if apart != nil {
+		r.add("two-recoveries", "one", f.nameAt(newest), "other", slices.Min(apart))
+	}
+	return old != nil || apart != nil
+}
+
+// lists reports whether the member's own overview has the member with an id.
+func (m *endpointState) lists(id uint64) bool {
+	for _, r := range m.overview.GetMembers() {
+		if r.GetMember().GetId() == id {
+			return true
+		}
+	}
+	return false
+}
+
+// canRecover reports whether "holdfast recover" works on a survivor, which may be nil. The releases that lack the
+// command also lack the gauge.
+func (f *facts) canRecover(m *endpointState) bool {
+	if m == nil || !f.overview.GetPeerList() || f.quarantineBlocksElection() {
+		return false
+	}
+	_, hasCommand := m.metrics.get("holdfast_is_observer")
+	state := f.overview.GetFollowState()
+	return hasCommand && state != "following" && state != "broken"
+}
+
+// describeRecoveries says how often the cluster was recovered. It is empty if it never was.
+func (f *facts) describeRecoveries() string {
+	count := f.reporter().recoveries()
+	if count == 0 {
+		return ""
+	}
+	return shell.Count(int64(count), "time") + " from one survivor; \"holdfast events\" has those of the last week"
+}

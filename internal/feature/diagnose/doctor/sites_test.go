@@ -1,0 +1,198 @@
+package doctor
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/protobuf/proto"
+
+	"holdfast/internal/cluster/health"
+	"holdfast/internal/holdfastpb"
+)
+
+// sites is the overview of a healthy cluster with --peers. m1 leads, and m4 is an observer.
+type sites struct{ *holdfastpb.OverviewResponse }
+
+func newSites() sites {
+	c := model{{id: 1, running: true}, {id: 2, running: true}, {id: 3, running: true},
+		{id: 4, running: true, learner: true}}
+	s := sites{c.overview(c[0])}
+	s.PeerList, s.Members[3].Member.IsObserver = true, true
+	for i, r := range s.Members {
+		r.Member.PeerUrls = []string{fmt.Sprint("http://m", i+1, ".example:2380")}
+		r.Metrics = fmt.Sprintf("holdfast_is_observer %d\nprocess_start_time_seconds 1\n", i/3)
+		s.status(i, func(status *pb.StatusResponse) { status.Leader = 1 })
+	}
+	for _, r := range s.Members {
+		for _, listed := range s.Members {
+			r.Details.Peers = append(r.Details.Peers, listed.Member.PeerUrls...)
+		}
+		r.Details.MarkedPeers = s.Members[3].Member.PeerUrls
+	}
+	return s
+}
+
+func (s sites) status(i int, change func(*pb.StatusResponse)) {
+	status := (*pb.StatusResponse)(statusOf(s.Members[i]))
+	change(status)
+	s.Members[i].Status, _ = proto.Marshal(status)
+}
+
+func (s sites) report(i int, lines ...string) {
+	s.Members[i].Metrics += strings.Join(lines, "\n") + "\n"
+}
+
+func (s sites) lose(members ...int) {
+	for _, i := range members {
+		s.Members[i].Status, s.Members[i].Error = nil, "unreachable"
+	}
+}
+
+func (s sites) loseLeader(i int) {
+	s.status(i, func(status *pb.StatusResponse) { status.Leader, status.RaftTerm = 0, 1 })
+	s.Members[i].Unready = []string{"linearizable_read failed: no leader"}
+}
+
+// recoverAt leaves one member, which leads a recovered cluster.
+func (s sites) recoverAt(i int) sites {
+	r := s.Members[i]
+	s.status(i, func(status *pb.StatusResponse) { status.Leader, status.IsLearner = r.Member.Id, false })
+	r.Member.IsLearner, r.Member.IsObserver, r.Details.Recoveries = false, false, 1
+	s.Header.MemberId, s.Members = r.Member.Id, s.Members[i:i+1]
+	return s
+}
+
+func idsOf(s *Summary) string {
+	var ids []string
+	for _, f := range s.Findings {
+		ids = append(ids, f.ID)
+	}
+	return strings.Join(slices.Compact(ids), " ")
+}
+
+// No state of an observer is an error, or leads to advice that is meant for voters or learners.
+func TestFindingsOfObservers(t *testing.T) {
+	t.Parallel()
+	far := func(s sites, from int, to string) {
+		s.report(from, `etcd_network_peer_round_trip_time_seconds_bucket{To="`+to+`",le="1"} 1000`,
+			`holdfast_setting{name="election-timeout"} 1`)
+	}
+	for name, x := range map[string]struct {
+		change func(sites)
+		want   string
+	}{
+		"healthy":     {func(sites) {}, ""},
+		"far":         {func(s sites) { far(s, 0, "4"); far(s, 3, "1") }, ""},
+		"a far voter": {func(s sites) { far(s, 0, "2") }, "election-too-short slow-peer"},
+		"above the quota": {func(s sites) {
+			s.status(3, func(status *pb.StatusResponse) { status.DbSizeQuota, status.DbSizeInUse = 10, 20 })
+			s.report(3, `holdfast_space_left_seconds{limit="quota"} 60`)
+		}, ""},
+		"dead":          {func(s sites) { s.lose(3) }, "observer-silent"},
+		"never started": {func(s sites) { s.lose(3); s.Members[3].Member.ClientUrls = nil }, "observer-silent"},
+		"cut off":       {func(s sites) { s.loseLeader(3) }, "observer-cut-off"},
+		"slow":          {func(s sites) { s.report(3, "holdfast_observer_lag_seconds 40") }, "observer-behind"},
+		"full": {func(s sites) {
+			s.report(3, fmt.Sprintf("holdfast_health_fault{fault=%q} 1", health.DiskFull),
+				"holdfast_disk_free_bytes 1", "holdfast_disk_total_bytes 1e12")
+		}, "observer-stalled observer-disk-space"},
+		"without a link": {func(s sites) {
+			s.report(3, `holdfast_peer_link_lost{To="2"} 1`)
+			s.report(1, `holdfast_peer_link_lost{To="4"} 1`)
+		}, "observer-link-cut"},
+		"unmarked": {func(s sites) { s.Members[1].Details.MarkedPeers = nil }, "marks-differ"},
+	} {
+		s := newSites()
+		x.change(s)
+		got := Summarize(s.OverviewResponse, nil)
+		if idsOf(got) != x.want || got.Verdict.Health.ExitCode() > 1 || !got.Members[3].Observer ||
+			got.Verdict.Sentence != "All 3 voting members are up." {
+			t.Errorf("%s: want the warnings %q, got %+v", name, x.want, got)
+		}
+	}
+}
+
+func TestMarksAfterSwitch(t *testing.T) {
+	t.Parallel()
+	s := newSites()
+	for _, r := range s.Members {
+		r.Details.MarkedPeers = s.Members[0].Member.PeerUrls
+	}
+	expect(t, Summarize(s.OverviewResponse, nil).Findings, "marks-differ", "The marks in the peer list of every "+
+		"member that answers differ from the roles: m1 votes with a mark; m4 observes without a mark.")
+}
+
+func TestAdviceToRecover(t *testing.T) {
+	t.Parallel()
+	for name, x := range map[string]struct {
+		change      func(sites)
+		has, hasNot string
+	}{
+		"with a list":    {func(sites) {}, `"holdfast recover"`, "--force-new-cluster"},
+		"the newest log": {func(sites) {}, "m4 has the highest: 20.", "Only observers"},
+		"only observers": {func(s sites) { s.lose(0); s.Header.MemberId = 4 }, "Only observers answer.", "--force"},
+		"without a list": {func(s sites) { s.PeerList = false }, "--force-new-cluster", "holdfast recover"},
+		"following":      {func(s sites) { s.FollowState = "following" }, "--force-new-cluster", "holdfast recover"},
+		"a newer archive": {func(s sites) { s.report(3, archiveAheadGauge+" 9") },
+			`"holdfast recover --discard-newer"`, "--force-new-cluster"},
+	} {
+		s := newSites()
+		s.lose(1, 2)
+		s.loseLeader(0)
+		s.loseLeader(3)
+		s.Members[3].Details.LastIndex = 20
+		x.change(s)
+		v := Summarize(s.OverviewResponse, []string{"--endpoints=e"}).Verdict
+		steps := fmt.Sprint(v.Steps)
+		if v.Health != Unavailable || !strings.Contains(steps, x.has) || strings.Contains(steps, x.hasNot) {
+			t.Errorf("%s: want %q and not %q, got %+v", name, x.has, x.hasNot, v)
+		}
+	}
+}
+
+func TestOneCopy(t *testing.T) {
+	t.Parallel()
+	for applied, want := range map[uint64]bool{0: true, 10: false} {
+		s := newSites()
+		s.status(3, func(status *pb.StatusResponse) { status.RaftAppliedIndex = applied })
+		joining := s.Members[3]
+		joining.Details.Recoveries = 1
+		s.Members = append(s.recoverAt(0).Members, joining)
+		got := Summarize(s.OverviewResponse, nil)
+		if (got.Verdict.Finding == "one-copy") != want || got.Verdict.Health != Warnings ||
+			!strings.Contains(fmt.Sprint(got.Facts), "Recovered 1 time") {
+			t.Errorf("the second member has applied %d entries: %+v", applied, got)
+		}
+	}
+}
+
+// A client that reaches two histories is told so, even if they have had no contact.
+func TestTwoHistories(t *testing.T) {
+	t.Parallel()
+	old := newSites()
+	old.lose(3)
+	for want, other := range map[string]sites{"old-site-runs": old, "two-recoveries": newSites().recoverAt(1)} {
+		f := &facts{limits: DefaultLimits(), now: time.Now()}
+		for _, s := range []sites{other, newSites().recoverAt(3)} {
+			m := &endpointState{overview: s.OverviewResponse}
+			m.address, _ = parseEndpoint(ownReport(m.overview).Member.ClientUrls[0], false)
+			m.take(ownReport(m.overview), m.overview)
+			f.endpoints = append(f.endpoints, m)
+		}
+		f.adopt(f.overviews())
+		f.addUnreported()
+		if v := summarize(f).Verdict; v.Finding != want || v.Health != Degraded || !strings.Contains(v.Sentence, "m4") {
+			t.Errorf("want %s, got %+v", want, v)
+		}
+	}
+	s := newSites().recoverAt(3)
+	s.report(0, `holdfast_peer_foreign{To="http://m1.example:2380"} 1`)
+	steps := fmt.Sprint(Summarize(s.OverviewResponse, nil).Verdict.Steps)
+	if !strings.Contains(steps, "the old site") || !strings.Contains(steps, "recovered too") {
+		t.Errorf("a recovered member that finds another cluster: %s", steps)
+	}
+}
