@@ -92,12 +92,16 @@ func (m *Member) warnOfNewAddress() {
 	if recorded == nil || takesListedURL {
 		return
 	}
-	now := strings.Join(m.configuredPeerURLs(), ",")
-	update := shell.Command("holdfast", "member", "update", m.node.MemberID().String(), "--peer-urls="+now)
 	m.logger.Warn(fmt.Sprintf("as far as this member knows, the cluster lists it at %s, but its peer URL is now %s. "+
 		"If the cluster has a quorum, run \"%s\" at another member's endpoint. If not, put all new addresses into "+
 		"--peers or --initial-cluster, and restart every member with --new-addresses",
-		strings.Join(recorded, ","), now, update))
+		strings.Join(recorded, ","), strings.Join(m.configuredPeerURLs(), ","), m.updateCommand()))
+}
+
+// updateCommand returns the command that records the peer URLs in this member's settings.
+func (m *Member) updateCommand() string {
+	urls := strings.Join(m.configuredPeerURLs(), ",")
+	return shell.Command("holdfast", "member", "update", m.node.MemberID().String(), "--peer-urls="+urls)
 }
 
 // findMovedMembers looks for unreachable members at the peer URLs in the settings, until ctx ends. The transport
@@ -180,7 +184,8 @@ func (m *Member) recordPeerURLs(ctx context.Context) {
 		}
 		if err.Error() != reported && ctx.Err() == nil {
 			reported = err.Error()
-			m.logger.Warn("--new-addresses: this member's peer URLs are not recorded yet; will retry", zap.Error(err))
+			m.logger.Warn("--new-addresses: this member's peer URLs are not recorded yet; will retry. If the others "+
+				"serve and run without the flag, run \""+m.updateCommand()+"\" at one of them", zap.Error(err))
 		}
 	}
 }

@@ -87,7 +87,10 @@ func (f *facts) addMoved(r *findingList, finding string, m *endpointState, membe
 		isRecorded := func(url string) bool { return slices.Contains(other.PeerURLs, url) }
 		return other.ID != m.id && slices.ContainsFunc(urls, isRecorded)
 	})
+	waits := holder >= 0 && strings.HasSuffix(f.peerURLs(id), interimSuffix)
 	switch {
+	case serving >= 0 && waits && f.hasMoved(fmt.Sprintf("%x", f.members[holder].ID)):
+		// The holder has its own finding. Once its new address is recorded, m finishes by itself.
 	case serving < 0 || holder >= 0 && f.runs(f.members[holder]):
 		r.addAdvised(finding, adviceNewAddresses, pairs...)
 	case holder >= 0: // by its id, because names that follow from addresses are the same for both

@@ -51,6 +51,23 @@ func TestMovedMembers(t *testing.T) {
 	absent(t, s.Findings, "peer-url-outdated")
 }
 
+// A member that comes after the others have dropped --new-addresses needs no restart of all, also if one of them has
+// taken its old address.
+func TestMovedMemberThatComesLate(t *testing.T) {
+	c := model{{id: 1, running: true}, {id: 2, running: true}, {id: 3, running: true}}
+	o := c.overview(c[0])
+	o.Members[0].Member.PeerUrls = []string{"http://old:2380#moving"}
+	o.Members[0].Metrics = `holdfast_peer_urls_unrecorded{urls="http://old:2380"} 1` + "\n" +
+		`holdfast_peer_link_lost{To="3"} 1`
+	o.Members[2].Member.PeerUrls = []string{"http://old:2380"}
+	o.Members[2].Metrics = `holdfast_peer_urls_unrecorded{urls="http://new:2380"} 1` + "\n" +
+		`holdfast_peer_link_lost{To="1"} 1`
+	v := Summarize(o, nil).Verdict
+	if !strings.HasPrefix(v.Next, "holdfast member update 3 --peer-urls=http://new:2380") {
+		t.Errorf("%+v", v)
+	}
+}
+
 // A moved member that serves no clients is named by what the others have found.
 func TestMovedMemberThatIsSilent(t *testing.T) {
 	c := model{{id: 1, running: true}, {id: 2, running: true}, {id: 3}}
