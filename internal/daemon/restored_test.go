@@ -144,6 +144,7 @@ func oneRestoredBesideMajority(c *restorable, a, b, _ *membertest.Member) {
 	a.Launch()
 	c.stopsWith(a, "restored beside a cluster that has a quorum")
 	c.refused(a, "The cluster refuses the data directory")
+	c.refused(a, "To restore the cluster, first stop all members")
 	c.greet(b)
 }
 

@@ -123,7 +123,7 @@ func resume(d Directory, s Settings, answers, withData []Answer) Verdict {
 			"leave the flag out on all but the survivor with the highest raft index", describe(forcing))
 	case beginsAlone && len(foreignPeers) > 0:
 		return d.record("this directory was refused, because it would begin a cluster of its own at %s while another one answers (%s), and clients would "+
-			"write to both: %s", s.URLs[0], describe(foreignPeers), s.adviceBeside(foreignPeers[0]))
+			"write to both: %s", s.URLs[0], describe(foreignPeers), s.adviceBeside(foreignPeers, d.Restored))
 	case cloned && !s.Force && !servedHere && len(stored) > 0 && !overlap(stored, s.URLs):
 		return say(Refuse, "%s has the data of the member at %s, but this one is listed as %s: if it is a copy, such as a cloned disk, start with an "+
 			"empty directory; if disks or names were swapped, swap them back; if the machines have exchanged their "+
@@ -187,13 +187,15 @@ const adviceEtcd = `members of etcd and Holdfast cannot be mixed in one cluster.
 	`which copies it and can take over without a pause, or stop all its members and make one from its data with "holdfast import"`
 
 // adviceBeside tells the operator what to do with a directory that was refused, because it would begin a second cluster
-// beside the one that gave the answer a.
-func (s *Settings) adviceBeside(a Answer) string {
-	switch {
+// beside the one that gave these answers.
+func (s *Settings) adviceBeside(answers []Answer, restored bool) string {
+	switch a := answers[0]; {
 	case a.Etcd:
 		return "start etcd here again; " + adviceEtcd
 	case a.Attempt != 0: // if both moved their directories away, the list would found an empty cluster
 		return "that member was starting too, and may be refused as well: keep the directory of exactly one member, and move the others away"
+	case restored && !hasMajority(answers): // an empty member could not join it
+		return "no quorum of that cluster answers, so it may be what the restore has left out; keep this directory"
 	case s.Listed:
 		return "move the directory away and start with an empty one, which joins that cluster by itself"
 	}

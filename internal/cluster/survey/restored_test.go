@@ -1,6 +1,9 @@
 package survey
 
-import "testing"
+import (
+	"strings"
+	"testing"
+)
 
 // A restore from a backup keeps the members' ids in a cluster with another id. The old cluster refuses its first start
 // only with a quorum (V5). A member that was restored to another state refuses it alone.
@@ -16,6 +19,17 @@ func TestRestoredBackupBesideOldMembers(t *testing.T) {
 	} {
 		if v := Decide(d, Settings{URLs: urls[:1], Peers: urls[1:]}, c.answers); v.Action != c.want || v.Why == "" {
 			t.Errorf("beside %s: %+v", name, v)
+		}
+	}
+}
+
+// A restored cluster of one is told to join the old cluster only if that has a quorum to admit it.
+func TestAdviceForRestoredBesideOldMembers(t *testing.T) {
+	d := with(single("a"), func(d *Directory) { d.Restored = true })
+	for members, want := range map[int]string{1: "keep this directory", 2: "move the directory away"} {
+		v := Decide(d, Settings{URLs: urls[:1], Peers: urls[1:], Listed: true}, running(false, nil)[:members])
+		if v.Action != Refuse || !strings.Contains(v.Why, want) {
+			t.Errorf("beside %d old members: %+v", members, v)
 		}
 	}
 }

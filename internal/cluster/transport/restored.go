@@ -19,6 +19,9 @@ import (
 const staleAdvice = "if the restore was intended, stop the member with the old data, move that data away, " +
 	"and restore it like the others"
 
+// ErrRestoredAlone accompanies a refusal that stops this restored member.
+var ErrRestoredAlone = errors.New("this member was restored beside a cluster that has a quorum")
+
 // disputeError is a refusal of this restored member by a peer that may have data from before the restore. It counts as
 // ErrOtherFounding, which stops nobody.
 type disputeError struct {
@@ -92,8 +95,7 @@ func (t *Transport) settle(err error, urls []string) {
 		t.config.OtherHistory(t.ctx, urls)
 	}
 	if d, ok := errors.AsType[*disputeError](err); ok && t.config.MustYield(t.ctx, urls) {
-		why := fmt.Errorf("this member was restored beside a cluster that has a quorum: %w", d.claim)
-		t.handler.Refused(d.peer, why)
+		t.handler.Refused(d.peer, fmt.Errorf("%w: %w", ErrRestoredAlone, d.claim))
 	}
 }
 

@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
@@ -42,7 +43,8 @@ func (f *facts) checkForeignPeers(r *findingList, members []*endpointState) bool
 				continue
 			}
 			if id, err := strconv.ParseUint(to, 16, 64); err == nil && f.member(id) != nil {
-				to = nameOf(f.member(id))
+				// A member that a restore has left out has no name, and its id does not tell which machine to stop.
+				to = cmp.Or(f.member(id).Name, f.peerURLs(to), to)
 			}
 			foreign = append(foreign, to)
 		}

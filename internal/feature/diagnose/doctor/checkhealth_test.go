@@ -43,3 +43,13 @@ func TestHealthOfMembers(t *testing.T) {
 		t.Errorf("a disk that is slow now: %+v", s.Verdict)
 	}
 }
+
+// A member of the other cluster that has never published its name in this one is told by its address.
+func TestForeignPeerWithoutName(t *testing.T) {
+	c := model{{id: 1, running: true}, {id: 2, running: true}, {id: 3}}
+	o := c.overview(c[0])
+	o.Members[0].Metrics = `holdfast_peer_foreign{To="3"} 1`
+	o.Members[2].Member.Name, o.Members[2].Member.PeerUrls = "", []string{"http://third:2380"}
+	expect(t, Summarize(o, nil).Findings, "foreign-peer",
+		"There are two clusters, and clients may write to both: m1 belongs to another cluster than http://third:2380.")
+}
