@@ -61,7 +61,9 @@ func findLeader(s Settings, withData, silent []Answer) Verdict {
 	for _, a := range withData {
 		sameCluster := filter(withData, func(b Answer) bool { return together(a.Identity, b.Identity) })
 		severalClusters = severalClusters || len(sameCluster) < len(withData)
-		if a.Leads > leader.Leads && (len(sameCluster) == len(withData) || IsMajority(len(from(sameCluster, s.Peers)), len(s.Peers)+1)) {
+		// A member that waits after a recovery would count for each of two independent ones, and belongs to neither.
+		counted := filter(from(sameCluster, s.Peers), func(b Answer) bool { return b.Member != 0 || b.Last() == 0 })
+		if a.Leads > leader.Leads && (len(sameCluster) == len(withData) || IsMajority(len(counted), len(s.Peers)+1)) {
 			leader = a
 		}
 	}
