@@ -1,6 +1,7 @@
 // Package apisim checks what the API server builds on top of keys. Its test runs whole members in virtual time, wired
 // by package daemon as in the product: three or five voters, and sometimes a learner. They meet stalls, cuts, resets,
 // handovers and restarts that a seed determines. Clients time out and retry at other members, as the manual advises.
+// Some seeds have two observers, which clients use like voters, and whose roles change during the faults.
 // The limit for spills is so small that the end of an ordinary lease spills.
 //
 // It checks:

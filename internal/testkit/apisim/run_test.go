@@ -24,7 +24,7 @@ import (
 
 var (
 	first = flag.Uint64("first", 1, "the first seed")
-	seeds = flag.Uint64("seeds", 8, "the number of seeds")
+	seeds = flag.Uint64("seeds", 9, "the number of seeds")
 )
 
 const (
@@ -56,9 +56,9 @@ type run struct {
 	*membertest.Cluster
 	seed    uint64
 	dir     string
-	voters  []*membertest.Member
-	conns   []*grpc.ClientConn // one for each voter
-	root    context.Context    // has root's token, and ends when the clients must have finished
+	voters  []*membertest.Member // at the beginning
+	conns   []*grpc.ClientConn   // one for each voter and observer
+	root    context.Context      // has root's token, and ends when the clients must have finished
 	began   time.Time
 	over    atomic.Bool // the clients should finish
 	clients uint64      // how many were made
@@ -71,13 +71,16 @@ var memberFlags = []string{
 	"--max-txn-ops=1000", "--min-free-bytes=1MiB", "--heartbeat-interval=100", "--election-timeout=1000",
 }
 
-// maxMembers is five voters and a learner.
-const maxMembers = 6
+// maxMembers is five voters, the observers and a learner.
+const maxMembers = 5 + observers + 1
 
 func newRun(t *testing.T, seed uint64) *run {
 	size := 3
 	if seed%4 == 0 {
 		size = 5
+	}
+	if hasObservers(seed) {
+		size += observers // they begin as voters
 	}
 	r := &run{Cluster: membertest.NewCluster(t, size, memberFlags...), seed: seed, dir: quickDir(t)}
 	r.voters = r.Others()
@@ -109,6 +112,9 @@ func newRun(t *testing.T, seed uint64) *run {
 			return errorOf(pb.NewClusterClient(r.conns[0]).MemberAdd(ctx, add))
 		})
 		r.Start(learner)
+	}
+	if hasObservers(seed) {
+		r.makeObservers()
 	}
 	r.Leader()
 	return r
@@ -147,6 +153,9 @@ func (r *run) execute() {
 	start(1, (*client).changePermissions)
 	start(2, (*client).writeGroups)
 	start(1, (*client).resumeWatches)
+	if hasObservers(r.seed) {
+		start(1, (*client).changeRoles)
+	}
 	r.injectFaults(r.newClient())
 	time.Sleep(settleTime)
 	r.over.Store(true)

@@ -115,8 +115,8 @@ func (c *client) holdSessions() {
 	}
 }
 
-// outlastStall holds a session at each voter while a majority stalls for longer than the TTL (A7). Followers can serve
-// those only with peer calls.
+// outlastStall holds a session at each voter and observer while a majority stalls for longer than the TTL (A7).
+// Followers can serve those only with peer calls.
 func (c *client) outlastStall() {
 	before, lasts := c.between(2100, 4000), c.between(5000, 12_000)
 	end := time.Now().Add(before + lasts + time.Second)
