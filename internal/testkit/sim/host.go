@@ -58,6 +58,7 @@ type host struct {
 	damaged   bool  // the disk was damaged, so the member may stop or refuse to start
 	repairing *life // the life that is fetching its state again
 	flipped   bool  // a bit on the disk has flipped
+	trap      *trap // for the next lives
 	seen      observedState
 }
 
@@ -86,6 +87,9 @@ type life struct {
 	contacts atomic.Pointer[contacts]      // with Options.Mistakes, once the member is open
 	early    atomic.Pointer[survey.Status] // with a list: its answer while it has no member
 	waiting  atomic.Pointer[string]        // and what it waits for
+
+	recording atomic.Bool // it records that its history is replaced, and its process ends only after that
+	trap      *trap       // nil unless the life is to end at an operation of its disk
 
 	mu struct {
 		sync.Mutex
@@ -198,6 +202,12 @@ func (l *life) failure() error {
 
 // start begins a new life with the data on the disk.
 func (h *host) start() {
+	l := h.newLife()
+	go l.run(h.settings())
+}
+
+// newLife makes a process on the host, which does nothing yet.
+func (h *host) newLife() *life {
 	w := h.w
 	h.lives++
 	l := &life{host: h, number: h.lives, disk: h.disk, since: w.now(), ended: make(chan struct{})}
@@ -210,7 +220,8 @@ func (h *host) start() {
 	w.event(check.Started, h.id, 0, "")
 	w.record("start %s life %d", h.name, h.lives)
 	h.seen.begin()
-	go l.run(h.settings())
+	l.trap = h.trap
+	return l
 }
 
 // settings returns the settings of a member on this host.
@@ -264,7 +275,7 @@ func (l *life) run(c *config.Config) {
 	}
 	o := wiring.Options{
 		Keys:              keys,
-		FS:                l.disk,
+		FS:                l.fs(),
 		Logger:            logger,
 		Registerer:        prometheus.NewRegistry(),
 		Sizes:             w.sizes(),

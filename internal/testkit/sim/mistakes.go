@@ -77,7 +77,8 @@ func (l *life) accepts(other *life) bool {
 	}
 	own.Lock()
 	defer own.Unlock()
-	return own.id.Cluster == theirs.id.Cluster && own.saved[theirs.id.Member] == theirs.id.Incarnation
+	sameHistory := own.id.Cluster == theirs.id.Cluster && own.id.Lineage.Last() == theirs.id.Lineage.Last()
+	return sameHistory && own.saved[theirs.id.Member] == theirs.id.Incarnation
 }
 
 // beginContacts makes a life dial its peers until it ends, and keep the file INCARNATIONS.
@@ -94,6 +95,9 @@ func (l *life) beginContacts(id wiring.Identity) error {
 		l.host.listing.Unlock()
 	}
 	publish(id.Incarnations)
+	if l.host.w.o.Recoveries {
+		l.work(l.watchForOtherClusters)
+	}
 	l.work(func(context.Context) {
 		for !l.listens() && l.sleep(5*time.Millisecond) {
 		}
@@ -125,6 +129,11 @@ func (l *life) greet(id ident.MemberID, h *host) {
 		return
 	}
 	own, theirs := l.contacts.Load(), to.contacts.Load()
+	if theirs.id.Cluster == own.id.Cluster && theirs.id.Lineage.Last() != own.id.Lineage.Last() {
+		l.askOtherHistory(h)
+		to.askOtherHistory(l.host)
+		return
+	}
 	if theirs.id.Cluster != own.id.Cluster || theirs.id.Member != id || id == own.id.Member {
 		return
 	}

@@ -55,7 +55,10 @@ func (w *World) observeMember(h *host) (changed bool) {
 	if l == nil {
 		return false
 	}
-	if err := l.failure(); err != nil && !l.told {
+	if l.endAtTrap() {
+		return true
+	}
+	if err := l.failure(); err != nil && !l.told && !l.recording.Load() {
 		l.told = true
 		w.stoppedByItself(h, l, err)
 		return true

@@ -23,6 +23,7 @@ import (
 type listing struct {
 	sync.Mutex
 	list        []string                  // the contents of the host's file
+	marked      []string                  // the part of list with the mark of observers
 	mistake     mistake                   // with which the next life starts
 	late        bool                      // once the host has pledged, its questions get no answers
 	incarnation uint64                    // of the host's data directory
@@ -48,7 +49,7 @@ func (h *host) peerURL() string { return "http://" + h.name + h.w.domain + ":238
 func (h *host) readList() (member.List, error) {
 	h.listing.Lock()
 	defer h.listing.Unlock()
-	return member.List{URLs: h.listing.list}, nil
+	return member.List{URLs: h.listing.list, Marked: h.listing.marked}, nil
 }
 
 // wipe ends the host's process and replaces its disk by an empty one.

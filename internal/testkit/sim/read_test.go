@@ -19,27 +19,34 @@ func TestFollowerReads(t *testing.T) {
 		}},
 		{title: "the old leader and one of five do not know of the new leader", members: 5, tell: func(s *story) {
 			old := s.settled()
-			follower, majority := s.others(old)[0], s.others(old)[1:]
-			s.written(follower, "a", "old")
-			// Neither of the two notices that time passes, so they stay in their term.
-			old.pause(true)
-			follower.pause(true)
-			for _, h := range majority {
-				for _, cut := range []*host{old, follower} {
-					s.net.cutLink(h, cut, true)
-					s.net.cutLink(cut, h, true)
-				}
-			}
-			s.must("another leads", 10*time.Second, func() bool { return slices.ContainsFunc(majority, func(h *host) bool { return h.seen.leads }) })
-			s.written(majority[0], "a", "new")
-			old.resume()
-			follower.resume()
-			told, _ := s.begin(follower, get("a"))
-			s.Sleep(500 * time.Millisecond)
-			s.restoreLinks()
-			s.must("the read ends", 2*clientTimeout, func() bool { return *told })
+			readBesideOldLeader(s, old, s.others(old)[0])
+		}},
+		{title: "the old leader and an observer do not know of the new leader", members: 4, tell: func(s *story) {
+			observer := s.hosts[3]
+			s.giveRoles(s.hosts[:3], s.hosts[3:])
+			readBesideOldLeader(s, s.settled(), observer)
 		}},
 	})
+}
+
+// readBesideOldLeader reads at a member that reaches only its old leader, after the others have written without both.
+func readBesideOldLeader(s *story, old, reader *host) {
+	majority := without(s.hosts, old, reader)
+	s.written(reader, "a", "old")
+	// Neither of the two notices that time passes, so they stay in their term.
+	old.pause(true)
+	reader.pause(true)
+	s.separate(majority, []*host{old, reader})
+	s.must("another leads", 10*time.Second, func() bool {
+		return slices.ContainsFunc(majority, func(h *host) bool { return h.seen.leads })
+	})
+	s.written(majority[0], "a", "new")
+	old.resume()
+	reader.resume()
+	told, _ := s.begin(reader, get("a"))
+	s.Sleep(500 * time.Millisecond)
+	s.restoreLinks()
+	s.must("the read ends", 2*clientTimeout, func() bool { return *told })
 }
 
 // readDuringElection lets the leader acknowledge a write and die before the followers learn that it is committed. Their

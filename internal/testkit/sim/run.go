@@ -216,7 +216,10 @@ func (w *World) finish(p *plan, load *workload) {
 	w.readAll()
 }
 
-func (w *World) isLearner(h *host) bool { return h.life.listens() && h.life.handler().Status().Learner }
+// isLearner reports whether the member of a host refuses most requests. An observer serves them all.
+func (w *World) isLearner(h *host) bool {
+	return h.life.listens() && h.life.handler().Status().Learner && !h.life.handler().Replica.Machine().IsObserver(h.id)
+}
 
 // retry repeats a request until it succeeds.
 func (w *World) retry(h *host, client int, make func() *check.Operation, then func(*check.Operation)) {

@@ -45,6 +45,8 @@ type Options struct {
 	// Mistakes, with Listed, lets hosts run with directories of other clusters. OldRules gives them the rules of 0.3.0 for
 	// that, so that a test can show what the checker finds.
 	Mistakes, OldRules bool
+	// Recoveries, with Mistakes, makes running members look for a recovery that has replaced their history.
+	Recoveries bool
 	// Tune changes the settings of every member. It may be nil.
 	Tune func(*config.Config)
 	// Keys returns the master keys of a host's member, or nil for a plain member. Keys may be nil.
