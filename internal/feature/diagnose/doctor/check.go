@@ -34,7 +34,6 @@ func checkAll(f *facts) *findingList {
 	f.checkKeys(r)
 	f.checkBackups(r)
 	f.checkPeerLists(r, members)
-	f.checkMarks(r, members)
 	f.checkCopies(r)
 	for _, m := range members {
 		f.checkOwnState(r, m)

@@ -3,6 +3,7 @@ package doctor
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -62,9 +63,6 @@ var siteConditions = []Condition{
 		"Check the network and the firewalls between the machines, in both directions, at their peer ports."},
 	{"observer-disk-space", Warning, "Only {free} are free on the disk of the observer {name}." + votersUnaffected,
 		"Free up space or enlarge the disk: below {reserve} the observer falls behind and sends its clients away."},
-	{"marks-differ", Warning, "The marks in the peer list of {holders} differ from the roles: {differences}.",
-		"Update the list, so that exactly the observers have the mark :observer. The roles stay as they are. " +
-			"The marks matter if all voters lose their disks, because the unmarked members then bootstrap a cluster."},
 }
 
 // observerLagLimit is the lag above which an observer is reported. A healthy one has well under a second.
@@ -130,10 +128,11 @@ func (f *facts) checkObservers(r *findingList, members []*endpointState) {
 	}
 }
 
-// checkMarks reports peer lists whose marks differ from the roles. A learner is on its way to a role, and is left out.
-func (f *facts) checkMarks(r *findingList, members []*endpointState) {
+// describeMarks names the peer lists whose marks differ from the roles, or is empty. That is no finding: the operator
+// corrects the lists with a rolling restart, and waits for a healthy cluster at each step. A learner is on its way to a
+// role, and is left out.
+func (f *facts) describeMarks(members []*endpointState) string {
 	holders := map[string][]string{}
-	var kinds []string
 	for _, m := range members {
 		var unmarked, marked []string
 		for _, member := range f.members {
@@ -156,16 +155,21 @@ func (f *facts) checkMarks(r *findingList, members []*endpointState) {
 			parts = append(parts, enumerate(unmarked)+verb+" without a mark")
 		}
 		if text := strings.Join(parts, "; "); text != "" {
-			kinds, holders[text] = append(kinds, text), append(holders[text], f.nameAt(m))
+			holders[text] = append(holders[text], f.nameAt(m))
 		}
 	}
-	for _, text := range kinds {
+	if len(holders) == 0 {
+		return ""
+	}
+	var lists []string
+	for _, text := range slices.Sorted(maps.Keys(holders)) {
 		names := enumerate(slices.Sorted(slices.Values(holders[text])))
 		if len(holders[text]) == len(members) {
 			names = "every member that answers"
 		}
-		r.add("marks-differ", "holders", names, "differences", text)
+		lists = append(lists, "in the list of "+names+", "+text)
 	}
+	return strings.Join(lists, "; ") + "; give the mark :observer to exactly the observers"
 }
 
 // recoveries returns how many recoveries have made the member's history. m may be nil.

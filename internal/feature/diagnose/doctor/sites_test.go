@@ -104,7 +104,6 @@ func TestFindingsOfObservers(t *testing.T) {
 			s.report(3, `holdfast_peer_link_lost{To="2"} 1`)
 			s.report(1, `holdfast_peer_link_lost{To="4"} 1`)
 		}, "observer-link-cut"},
-		"unmarked": {func(s sites) { s.Members[1].Details.MarkedPeers = nil }, "marks-differ"},
 	} {
 		s := newSites()
 		x.change(s)
@@ -122,8 +121,11 @@ func TestMarksAfterSwitch(t *testing.T) {
 	for _, r := range s.Members {
 		r.Details.MarkedPeers = s.Members[0].Member.PeerUrls
 	}
-	expect(t, Summarize(s.OverviewResponse, nil).Findings, "marks-differ", "The marks in the peer list of every "+
-		"member that answers differ from the roles: m1 votes with a mark; m4 observes without a mark.")
+	want := Fact{"Outdated marks", "in the list of every member that answers, m1 votes with a mark; " +
+		"m4 observes without a mark; give the mark :observer to exactly the observers"}
+	if got := Summarize(s.OverviewResponse, nil); !slices.Contains(got.Facts, want) || len(got.Findings) > 0 {
+		t.Errorf("the facts are %q, and the findings %v", got.Facts, got.Findings)
+	}
 }
 
 func TestAdviceToRecover(t *testing.T) {

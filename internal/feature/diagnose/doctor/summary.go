@@ -144,6 +144,9 @@ func summarize(f *facts) *Summary {
 	if recoveries := f.describeRecoveries(); recoveries != "" {
 		s.Facts = append(s.Facts, Fact{"Recovered", recoveries})
 	}
+	if marks := f.describeMarks(f.responding()); marks != "" {
+		s.Facts = append(s.Facts, Fact{"Outdated marks", marks})
+	}
 	if pinned := describePinned(members); pinned != "" {
 		s.Facts = append(s.Facts, Fact{"Pinned space", pinned})
 	}
