@@ -66,6 +66,7 @@ func (f *diskFault) about(name string) bool { return f.only == "" || strings.Con
 type inode struct {
 	dir     bool
 	links   int
+	linked  bool // Link has given it a second name
 	touched time.Time
 
 	data   []byte
@@ -216,6 +217,7 @@ func (d *disk) Link(oldname, newname string) error {
 		return err
 	}
 	node.links++
+	node.linked = true
 	parent.set(base, node)
 	return nil
 }
@@ -274,7 +276,9 @@ func (d *disk) Rename(oldname, newname string) error {
 	if err != nil {
 		return err
 	}
-	if there == node {
+	// A rename between two links of one file does nothing. Without Link, the two names are from a power failure during
+	// an earlier rename. Real file systems complete or undo that, so its repetition must work.
+	if there == node && (node.linked || from == to && oldBase == newBase) {
 		return nil
 	}
 	d.unlink(there)

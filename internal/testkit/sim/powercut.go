@@ -81,7 +81,7 @@ func (d *disk) successor(content func(*inode) (data, synced []byte, dirty map[in
 		if c := copies[n]; c != nil {
 			return c
 		}
-		c := &inode{dir: n.dir, touched: n.touched, writes: n.writes}
+		c := &inode{dir: n.dir, linked: n.linked, touched: n.touched, writes: n.writes}
 		copies[n] = c
 		if !n.dir {
 			c.data, c.synced, c.dirty = content(n)
