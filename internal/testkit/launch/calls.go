@@ -50,6 +50,16 @@ func (m *Member) Ready(ctx context.Context, options ...clientv3.OpOption) error 
 	})
 }
 
+// Put repeats a write until the member acknowledges it, and returns its revision.
+func (m *Member) Put(ctx context.Context, key, value string) (revision int64, err error) {
+	err = m.await(ctx, "write "+key, func(ctx context.Context, conn *grpc.ClientConn) error {
+		r, err := pb.NewKVClient(conn).Put(ctx, &pb.PutRequest{Key: []byte(key), Value: []byte(value)})
+		revision = r.GetHeader().GetRevision()
+		return err
+	})
+	return revision, err
+}
+
 // Status asks the member for its status, once.
 func (m *Member) Status(ctx context.Context) (*pb.StatusResponse, error) {
 	conn, err := m.Dial()

@@ -25,6 +25,12 @@ type Config struct {
 	Dir      string   // gets a directory and a log for each member, such as etcd-m0; earlier data in those is removed
 	Flags    []string // of each member
 	TLS      *TLS
+
+	// Listed gives the members --peers instead of --initial-cluster. They need a secret, as from NewSecret. The voters
+	// of such a cluster share the main site, so Hardware.Links and Hardware.RoundTrip do not apply between them.
+	Listed bool
+	// Observers is the number of the last members of Size that the list marks. They share the second site.
+	Observers int
 }
 
 // A Cluster has members and their hardware. One goroutine at a time may change it or begin and heal its faults.
@@ -39,6 +45,12 @@ type Cluster struct {
 	made     []*Member         // all members that it has ever had
 	cleanups []func() error    // Close calls them, the last one first
 }
+
+// The sites of a cluster with a list. Otherwise each member has its own.
+const (
+	mainSite = iota
+	secondSite
+)
 
 // StartCluster returns a new cluster whose members answer.
 func StartCluster(ctx context.Context, config Config) (*Cluster, error) {
@@ -56,6 +68,9 @@ func StartCluster(ctx context.Context, config Config) (*Cluster, error) {
 func NewCluster(config Config) (*Cluster, error) {
 	if config.Size < 1 || config.Dir == "" || config.Server.Command == nil {
 		return nil, errors.New("a cluster needs a server, a size and a directory")
+	}
+	if config.Observers != 0 && (!config.Listed || config.Observers < 0 || config.Observers >= config.Size) {
+		return nil, errors.New("observers need a list, and a voter beside them")
 	}
 	if err := os.MkdirAll(config.Dir, 0o700); err != nil {
 		return nil, err
@@ -86,6 +101,13 @@ func (c *Cluster) Add() (*Member, error) {
 		return nil, err
 	}
 	m.Name, m.Flags, m.TLS = name, slices.Clone(c.config.Flags), c.config.TLS
+	m.listed, m.site = c.config.Listed, number
+	if m.listed {
+		m.site = mainSite
+		if m.observer = number >= c.config.Size-c.config.Observers; m.observer {
+			m.site = secondSite
+		}
+	}
 	c.made = append(c.made, m)
 	m.user, m.password = c.made[0].user, c.made[0].password
 	client, peer, dir := m.Client, m.Peer, m.Dir

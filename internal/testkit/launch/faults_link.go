@@ -26,6 +26,16 @@ func (c *Cluster) Cut(links ...Link) (*Outage, error) {
 	return c.drop(conditions...)
 }
 
+// LinksBetween returns the links between two groups of members, in both directions.
+func LinksBetween(one, other []*Member) (links []Link) {
+	for _, a := range one {
+		for _, b := range other {
+			links = append(links, Link{a, b}, Link{b, a})
+		}
+	}
+	return links
+}
+
 // LinksOf returns the links on which a member sends, those on which it receives, or both.
 func (c *Cluster) LinksOf(m *Member, sends, receives bool) (links []Link) {
 	for _, other := range c.Members {

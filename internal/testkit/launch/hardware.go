@@ -74,7 +74,7 @@ func (c *Cluster) buildNetwork() error {
 func (c *Cluster) connect(m *Member, number int) (err error) {
 	switch {
 	case c.sites != nil:
-		host, err := c.sites.AddHost(number)
+		host, err := c.sites.AddHost(m.site)
 		if err != nil {
 			return err
 		}

@@ -36,6 +36,9 @@ type Member struct {
 	group          uint32         // by which the firewall of a shared network knows its packets, or 0
 	device         *hardware.Disk // or nil
 	user, password string         // for the calls of this package
+	listed         bool           // InitialCluster is the value of --peers
+	observer       bool           // that list marks it
+	site           int            // members of one site reach each other without a delay
 }
 
 // NewMember returns the only member of a cluster, with free ports. It does not run yet, and dir may have data.
@@ -86,7 +89,18 @@ func urlOf(address string, secure bool) string {
 }
 
 // entry returns the member's part of an initial cluster.
-func (m *Member) entry() string { return m.Name + "=" + m.AdvertisedPeerURL() }
+func (m *Member) entry() string {
+	entry := m.Name + "=" + m.AdvertisedPeerURL()
+	if m.observer {
+		entry += ":observer"
+	}
+	return entry
+}
+
+// RecoverArgs returns the arguments of "holdfast recover" with the member's settings and more flags.
+func (m *Member) RecoverArgs(flags ...string) []string {
+	return slices.Concat([]string{"recover"}, m.placeFlags(), m.Flags, flags)
+}
 
 // Relay returns the relay through which the other members reach this one, or nil.
 func (m *Member) Relay() *Relay { return m.relay }

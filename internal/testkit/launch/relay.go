@@ -14,6 +14,7 @@ import (
 type Relay struct {
 	Address string
 
+	claimed string   // the address whose port it holds
 	network *Network // of Address; the target is in that of the group
 	target  string
 	member  *Member // that listens at target, or nil
@@ -74,7 +75,7 @@ func (r *Relay) Refuse() {
 // Close closes and releases the relay's port. Open connections stay until one of their ends closes them.
 func (r *Relay) Close() error {
 	r.Refuse()
-	Release(r.Address)
+	Release(r.claimed)
 	return nil
 }
 
@@ -138,7 +139,7 @@ func (r *Relay) forward(to, from net.Conn, link Link) {
 			if err != nil {
 				return
 			}
-			pieces <- piece{time.Now().Add(r.group.roundTrip.Draw(nil) / 2), bytes.Clone(buffer[:n])}
+			pieces <- piece{time.Now().Add(r.group.delay(link)), bytes.Clone(buffer[:n])}
 		}
 	}()
 	defer to.Close()

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"holdfast/internal/testkit/hardware"
 )
@@ -22,6 +23,7 @@ type relayGroup struct {
 	mu      sync.Mutex
 	healed  sync.Cond
 	members []*Member
+	hosts   map[string]*Member // those with an IP address of their own
 	cuts    []*relayCut
 }
 
@@ -32,7 +34,7 @@ type relayCut struct {
 }
 
 func newRelayGroup(network *Network, roundTrip hardware.Latency) *relayGroup {
-	g := &relayGroup{network: network, roundTrip: roundTrip}
+	g := &relayGroup{network: network, roundTrip: roundTrip, hosts: map[string]*Member{}}
 	g.healed.L = &g.mu
 	return g
 }
@@ -45,10 +47,25 @@ func (g *relayGroup) add(target string, m *Member) (*Relay, error) {
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
+	r := &Relay{Address: address, claimed: address, network: g.network, target: target, member: m, group: g}
 	if m != nil {
 		g.members = append(g.members, m)
 	}
-	return &Relay{Address: address, network: g.network, target: target, member: m, group: g}, nil
+	if m != nil && m.listed {
+		// Such a member connects from its address in the list, which tells opener who it is.
+		host := fmt.Sprint("127.0.1.", len(g.members))
+		_, port, _ := net.SplitHostPort(address)
+		r.Address, g.hosts[host] = net.JoinHostPort(host, port), m
+	}
+	return r, nil
+}
+
+// delay returns the time that the next data takes on a link.
+func (g *relayGroup) delay(link Link) time.Duration {
+	if link.From != nil && link.To != nil && link.From.site == link.To.site {
+		return 0
+	}
+	return g.roundTrip.Draw(nil) / 2
 }
 
 func (g *relayGroup) cut(links []Link) *Outage {
@@ -86,13 +103,14 @@ func (g *relayGroup) waitWhileCut(link Link) {
 }
 
 // opener returns the member that has opened an accepted connection, or nil. A member has one address for all others,
-// so only the kernel knows that.
+// so only the kernel knows that, unless the member has its own IP address. Asking the kernel takes much longer.
 func (g *relayGroup) opener(conn net.Conn) *Member {
 	g.mu.Lock()
 	members := g.members // they are only appended to
+	known := g.hosts[conn.RemoteAddr().(*net.TCPAddr).IP.String()]
 	g.mu.Unlock()
-	if len(members) == 0 {
-		return nil
+	if known != nil || len(members) == 0 {
+		return known
 	}
 	socket := g.socketName(conn.RemoteAddr().(*net.TCPAddr).Port, conn.LocalAddr().(*net.TCPAddr).Port)
 	for _, m := range members {

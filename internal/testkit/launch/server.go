@@ -41,10 +41,14 @@ func Etcd(binary string, flags ...string) Server {
 
 // placeFlags returns the flags for the member's directory, addresses, cluster and certificates.
 func (m *Member) placeFlags() []string {
+	list := "--initial-cluster"
+	if m.listed {
+		list = "--peers"
+	}
 	flags := []string{"--data-dir", m.Dir,
 		"--listen-client-urls", m.ClientURL(), "--advertise-client-urls", m.ClientURL(),
 		"--listen-peer-urls", m.PeerURL(), "--initial-advertise-peer-urls", m.AdvertisedPeerURL(),
-		"--initial-cluster", cmp.Or(m.InitialCluster, m.entry())}
+		list, cmp.Or(m.InitialCluster, m.entry())}
 	if m.Name != defaultName {
 		flags = append(flags, "--name", m.Name)
 	}

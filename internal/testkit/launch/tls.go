@@ -20,10 +20,14 @@ import (
 type TLS struct {
 	CertFile, KeyFile string // empty if other flags give the members their certificates
 	Client            *tls.Config
-	Mutual            bool // members use TLS with each other too, and everybody must show the certificate
+	SecretFile        string // from which the members make their certificates, or empty
+	Mutual            bool   // members use TLS with each other too, and everybody must show the certificate
 }
 
 func (t *TLS) flags() []string {
+	if t != nil && t.SecretFile != "" {
+		return []string{"--secret-file", t.SecretFile}
+	}
 	if t == nil || t.CertFile == "" {
 		return nil
 	}
@@ -68,6 +72,25 @@ func NewTLS(dir string) (*TLS, error) {
 	t.Client = &tls.Config{RootCAs: pool, ServerName: "127.0.0.1", MinVersion: tls.VersionTLS12,
 		Certificates: []tls.Certificate{{Certificate: [][]byte{certificate}, PrivateKey: key}}}
 	return t, errors.Join(writePEM(t.CertFile, "CERTIFICATE", certificate), writePEM(t.KeyFile, "PRIVATE KEY", private))
+}
+
+// NewSecret lets a binary of Holdfast write a secret to dir. Its clients have a certificate of the user root.
+func NewSecret(s Server, dir string) (*TLS, error) {
+	t := &TLS{SecretFile: filepath.Join(dir, "secret"), Mutual: true}
+	var own *Network
+	if err := own.Run(s.Binary, "secret", "new", t.SecretFile); err != nil {
+		return nil, err
+	}
+	err := own.Run(s.Binary, "certificate", "issue", "root", "--secret-file", t.SecretFile, "--dir", dir)
+	if err != nil {
+		return nil, err
+	}
+	certificate, errPair := tls.LoadX509KeyPair(filepath.Join(dir, "root.crt"), filepath.Join(dir, "root.key"))
+	authority, errAuthority := os.ReadFile(filepath.Join(dir, "ca.crt"))
+	pool := x509.NewCertPool()
+	pool.AppendCertsFromPEM(authority)
+	t.Client = &tls.Config{RootCAs: pool, MinVersion: tls.VersionTLS12, Certificates: []tls.Certificate{certificate}}
+	return t, errors.Join(errPair, errAuthority)
 }
 
 func writePEM(path, kind string, der []byte) error {
