@@ -11,15 +11,15 @@ import (
 // A measurer runs a pair with one server.
 type measurer func(pair, role) (result, error)
 
-// compareAll prints each run and a summary, and reports whether all pairs have passed.
-func compareAll(ctx context.Context, out io.Writer, pairs []pair, measure measurer) (passed bool) {
+// compareAll checks each pair, prints a summary, and reports whether all pairs have passed.
+func compareAll(ctx context.Context, out io.Writer, pairs []pair, check func(pair) ([]string, error)) (passed bool) {
 	var summary strings.Builder
 	passed = true
 	for _, p := range pairs {
 		var findings []string
 		err := ctx.Err()
 		if err == nil {
-			findings, err = compare(out, p, measure)
+			findings, err = check(p)
 		}
 		switch {
 		case err != nil:

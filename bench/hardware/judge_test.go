@@ -93,7 +93,8 @@ func TestRepetition(t *testing.T) {
 			next, c.runs = c.runs[0], c.runs[1:]
 			return next, nil
 		}
-		passed := compareAll(t.Context(), io.Discard, []pair{{name: c.name}, {name: "later"}}, measure)
+		check := func(p pair) ([]string, error) { return compare(io.Discard, p, measure) }
+		passed := compareAll(t.Context(), io.Discard, []pair{{name: c.name}, {name: "later"}}, check)
 		if passed != c.passed || len(c.runs) > 0 {
 			t.Errorf("%s: passed is %v, and %d runs are left", c.name, passed, len(c.runs))
 		}

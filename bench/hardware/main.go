@@ -17,6 +17,7 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
+	"slices"
 	"syscall"
 	"time"
 
@@ -59,7 +60,7 @@ func run() (passed bool, err error) {
 	if os.Geteuid() != 0 {
 		return false, hardware.ErrUnavailable
 	}
-	servers, err := findServers()
+	servers, err := findServers(slices.ContainsFunc(pairs, func(p pair) bool { return p.target == nil }))
 	if err != nil {
 		return false, err
 	}
@@ -69,8 +70,13 @@ func run() (passed bool, err error) {
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	passed = compareAll(ctx, os.Stdout, pairs, func(p pair, r role) (result, error) {
-		return measure(ctx, p, servers[r], dir, *lengthFlag)
+	passed = compareAll(ctx, os.Stdout, pairs, func(p pair) ([]string, error) {
+		if p.target != nil {
+			return p.target(ctx, trial{p, servers[build], dir, *lengthFlag, os.Stdout})
+		}
+		return compare(os.Stdout, p, func(p pair, r role) (result, error) {
+			return measure(ctx, p, servers[r], dir, *lengthFlag)
+		})
 	})
 	if !passed {
 		fmt.Println("The members' logs are in", dir)
@@ -79,8 +85,8 @@ func run() (passed bool, err error) {
 	return true, os.RemoveAll(dir)
 }
 
-// findServers returns the binaries that the flags name, and builds the others.
-func findServers() (servers [roles]launch.Server, err error) {
+// findServers returns the binaries that the flags name, and builds the others. Targets need only the build.
+func findServers(compares bool) (servers [roles]launch.Server, err error) {
 	find := func(r role, given launch.Server, usual func() (launch.Server, error)) (err error) {
 		if servers[r] = given; given.Binary == "" {
 			servers[r], err = usual()
@@ -93,8 +99,11 @@ func findServers() (servers [roles]launch.Server, err error) {
 		}
 		return err
 	}
+	if err = find(build, launch.Holdfast(*buildFlag), launch.ThisBuild); !compares {
+		return servers, err
+	}
 	err = errors.Join(
-		find(build, launch.Holdfast(*buildFlag), launch.ThisBuild),
+		err,
 		find(release, launch.Holdfast(*releaseFlag), launch.LastRelease),
 		find(etcd, launch.Etcd(*etcdFlag), func() (launch.Server, error) { return launch.EtcdVersion("3.7") }),
 	)

@@ -7,6 +7,7 @@ import (
 	"os"
 	"time"
 
+	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 
 	"holdfast/bench/stats"
@@ -59,12 +60,24 @@ func measure(ctx context.Context, p pair, s launch.Server, dir string, length ti
 		return result{}, err
 	}
 	r, err := measureWork(ctx, p, c, length)
+	return r, errors.Join(err, checkRunning(c))
+}
+
+// checkRunning returns an error if a member has ended.
+func checkRunning(c *launch.Cluster) (err error) {
 	for _, m := range c.Members {
 		if !m.Running() {
 			err = errors.Join(err, fmt.Errorf("%s has ended:\n%s", m.Name, m.LogTail()))
 		}
 	}
-	return r, err
+	return err
+}
+
+// configAt returns the configuration of a client of a member, at that member's site.
+func configAt(c *launch.Cluster, m *launch.Member) clientv3.Config {
+	config := c.ClientConfig(m)
+	config.DialOptions = []grpc.DialOption{grpc.WithContextDialer(m.Network.Dial)}
+	return config
 }
 
 // start slows the disks down before the members start, because a server may remember the best latency that it has seen.
@@ -94,9 +107,7 @@ func measureWork(ctx context.Context, p pair, c *launch.Cluster, length time.Dur
 	l := &load{cluster: c, disk: p.disk, length: length, outcomes: map[string]outcome{}}
 	defer l.close()
 	for _, m := range c.Members {
-		config := c.ClientConfig(m)
-		config.DialOptions = []grpc.DialOption{grpc.WithContextDialer(m.Network.Dial)} // from the member's site
-		l.members = append(l.members, config)
+		l.members = append(l.members, configAt(c, m))
 	}
 	run, err := p.prepare(ctx, l)
 	if err != nil {

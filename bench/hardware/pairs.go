@@ -6,6 +6,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"holdfast/internal/testkit/launch"
 )
 
 // A work is what the clients of one kind of user do.
@@ -14,6 +16,8 @@ type work struct {
 	prepare func(ctx context.Context, l *load) (run func(), err error)
 	// unpaced means that a faster server gets more requests.
 	unpaced bool
+	// target is set instead of prepare for a work that the other servers cannot do.
+	target target
 }
 
 var works = map[string]work{
@@ -35,6 +39,10 @@ var works = map[string]work{
 	"snapshot": {prepare: besideChore("snapshot", saveSnapshot)},
 	"defrag":   {prepare: besideChore("defrag", defragment)},
 	"reboot":   {prepare: reboot},
+
+	"observers":        {target: besideObservers(func(context.Context, *launch.Cluster) error { return nil })},
+	"faulty-observers": {target: besideObservers(harmObservers)},
+	"site-loss":        {target: loseSite},
 }
 
 // A setup is a cluster's hardware, in the names of package hardware.
@@ -63,6 +71,7 @@ var usualPairs = []string{
 	"registry@small-volume", "registry@zones",
 	"locks@uneven-storage", "locks@stalling-storage", "locks@regions",
 	"sequential@good-volume", "sequential@hard-disk",
+	"observers@good-volume", "faulty-observers@good-volume", "site-loss@regions",
 }
 
 type pair struct {

@@ -42,6 +42,9 @@ func TestWorks(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, w := range works {
+		if w.target != nil {
+			continue // they need six members, and judge times
+		}
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			r, err := measure(t.Context(), pair{name, w, setup{1, "fast", ""}}, server, t.TempDir(), time.Second/2)

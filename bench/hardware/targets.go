@@ -1,0 +1,231 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"syscall"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"holdfast/bench/stats"
+	"holdfast/internal/testkit/hardware"
+	"holdfast/internal/testkit/launch"
+)
+
+// A target is a work that only this build can do, so it is judged by a fixed limit. It returns what misses that.
+type target func(ctx context.Context, t trial) (findings []string, err error)
+
+const (
+	// siteSize is the number of members at each site.
+	siteSize = 3
+	// observerCost is the factor by which observers may raise the median latency of the voters' writes.
+	observerCost = 1.1
+	// recoveryLimit is the time from the start of a survivor to its first write.
+	recoveryLimit = 15 * time.Second
+)
+
+// A trial is one run of a target.
+type trial struct {
+	pair
+	server launch.Server
+	dir    string
+	length time.Duration
+	out    io.Writer
+}
+
+// onSites calls use with a new cluster of three voters, the leader first, and of observers at a second site.
+func (t trial) onSites(ctx context.Context, observers int, archives bool, use func(*launch.Cluster) error) (err error) {
+	dir, err := os.MkdirTemp(t.dir, t.name+"-")
+	if err != nil {
+		return err
+	}
+	config := launch.Config{
+		Server: t.server, Size: siteSize + observers, Listed: true, Observers: observers, Dir: dir,
+		Hardware: launch.Hardware{Disk: t.disk, Links: cmp.Or(t.links, "regions")},
+	}
+	if archives {
+		config.Flags = []string{"--archive", filepath.Join(dir, "archive")}
+		if err := os.Mkdir(config.Flags[1], 0o700); err != nil {
+			return err
+		}
+	}
+	if config.Faults, err = launch.FaultsNamed("no-space", "vanished"); err != nil {
+		return err
+	}
+	if config.TLS, err = launch.NewSecret(t.server, dir); err != nil {
+		return err
+	}
+	c, err := launch.NewCluster(config)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, c.Close()) }()
+	if err := start(ctx, c, t.disk); err != nil {
+		return err
+	}
+	return use(c)
+}
+
+// besideObservers compares the writes of voters without observers, and beside observers that prepare has changed. Like
+// a pair, it fails only if a second run in the opposite order has the same finding (W4).
+func besideObservers(prepare func(context.Context, *launch.Cluster) error) target {
+	once := func(ctx context.Context, t trial, title string, order ...int) ([]string, error) {
+		outcomes := map[int]map[string]outcome{}
+		for _, observers := range order {
+			var err error
+			if outcomes[observers], err = t.writeAtVoters(ctx, observers, prepare); err != nil {
+				return nil, err
+			}
+		}
+		fmt.Fprintf(t.out, "\n%-36s %10s %10s\n", title, "observers", "none")
+		return judgeObservers(t.out, outcomes[siteSize], outcomes[0]), nil
+	}
+	return func(ctx context.Context, t trial) ([]string, error) {
+		first, err := once(ctx, t, t.name, siteSize, 0)
+		if len(first) == 0 {
+			return nil, err
+		}
+		second, err := once(ctx, t, t.name+", again", 0, siteSize)
+		return slices.DeleteFunc(second, func(finding string) bool { return !slices.Contains(first, finding) }), err
+	}
+}
+
+// voterWrites are the kinds of requests of writeAtVoters, by the position of their member.
+var voterWrites = []string{"put at the leader", "put at a follower"}
+
+// writeAtVoters writes 40 small values a second at the leader, and as many at a follower.
+func (t trial) writeAtVoters(
+	ctx context.Context, observers int, prepare func(context.Context, *launch.Cluster) error,
+) (map[string]outcome, error) {
+	ctx, cancel := context.WithTimeout(ctx, t.length+setupTimeout)
+	defer cancel()
+	l := &load{length: t.length, outcomes: map[string]outcome{}}
+	return l.outcomes, t.onSites(ctx, observers, false, func(c *launch.Cluster) error {
+		defer l.close()
+		for _, m := range c.Members {
+			l.members = append(l.members, configAt(c, m))
+		}
+		clients, err := l.connectAll(ctx, len(voterWrites))
+		if err == nil && observers > 0 {
+			err = prepare(ctx, c)
+		}
+		if err != nil {
+			return err
+		}
+		var flows []flow
+		for i, kind := range voterWrites {
+			flows = append(flows, flow{25 * time.Millisecond, func(n int) {
+				l.request(ctx, kind, func(ctx context.Context) error {
+					return errorOf(clients[i].Put(ctx, fmt.Sprintf("/settings/%d/%d", i, n), fmt.Sprintf("%0256d", n)))
+				})
+			}})
+		}
+		l.pace(ctx, flows...)
+		return errors.Join(ctx.Err(), checkRunning(c))
+	})
+}
+
+// judgeObservers prints the median latencies with and without observers, and returns the findings.
+func judgeObservers(out io.Writer, with, without map[string]outcome) (findings []string) {
+	for _, kind := range voterWrites {
+		got := stats.Milliseconds(stats.Percentile(with[kind].took, 0.5))
+		base := stats.Milliseconds(stats.Percentile(without[kind].took, 0.5))
+		fmt.Fprintf(out, "  %-34s %10.2f %10.2f  (at most %.2f)\n", kind+", median ms", got, base, base*observerCost)
+		if got > base*observerCost {
+			findings = append(findings, kind+": observers raise the median latency by over 10 %")
+		}
+		if failed := with[kind].failed + without[kind].failed; failed > 0 {
+			fmt.Fprintf(out, "  %s: %d failed; first: %v\n", kind, failed,
+				errors.Join(with[kind].firstError, without[kind].firstError))
+			findings = append(findings, kind+": writes fail")
+		}
+	}
+	return findings
+}
+
+// harmObservers gives the first observer stalling storage, fills the disk of the second, and unplugs the third.
+func harmObservers(ctx context.Context, c *launch.Cluster) error {
+	slow, full, dead := c.Members[siteSize], siteSize+1, c.Members[siteSize+2]
+	model, errModel := hardware.DiskNamed("stalling-storage")
+	faults, errFaults := launch.FaultsNamed("no-space")
+	if err := errors.Join(errModel, errFaults); err != nil {
+		return err
+	}
+	swap := func() { c.Members[faults[0].Hits], c.Members[full] = c.Members[full], c.Members[faults[0].Hits] }
+	swap() // a fault chooses its member by position
+	_, errFull := faults[0].Begin(ctx, c)
+	swap()
+	_, errDead := c.Unplug(dead)
+	// A dead machine takes no processor time from the others.
+	return errors.Join(errFull, errDead, dead.Signal(syscall.SIGSTOP), slow.Device().Become(model))
+}
+
+// loseSite silences the main site of a cluster with passwords and an archive, and recovers it at an observer.
+func loseSite(ctx context.Context, t trial) (findings []string, err error) {
+	ctx, cancel := context.WithTimeout(ctx, setupTimeout)
+	defer cancel()
+	err = t.onSites(ctx, siteSize, true, func(c *launch.Cluster) error {
+		survivor := c.Members[siteSize]
+		if err := requirePassword(ctx, c); err != nil {
+			return err
+		}
+		if _, err := survivor.Put(ctx, "before", "the loss"); err != nil {
+			return err
+		}
+		for _, m := range c.Members[:siteSize] {
+			if _, err := c.Unplug(m); err != nil {
+				return err
+			}
+		}
+		for _, m := range c.Members[:siteSize] {
+			m.Kill()
+		}
+		if err := survivor.Stop(syscall.SIGTERM); err != nil {
+			return err
+		}
+		began := time.Now()
+		args := survivor.RecoverArgs("--yes", "--discard-newer")
+		if err := survivor.Network.Run(t.server.Binary, args...); err != nil {
+			return err
+		}
+		started := time.Now()
+		if err := survivor.Start(); err != nil {
+			return err
+		}
+		if _, err := survivor.Put(ctx, "after", "the loss"); err != nil {
+			return err
+		}
+		took := time.Since(started)
+		fmt.Fprintf(t.out, "\n%s\n  %-34s %10.1f  (not judged)\n  %-34s %10.1f  (at most %.1f)\n", t.name,
+			"holdfast recover, s", started.Sub(began).Seconds(),
+			"from the start to a write, s", took.Seconds(), recoveryLimit.Seconds())
+		if took > recoveryLimit {
+			findings = append(findings, fmt.Sprintf("the first write comes over %v after the start", recoveryLimit))
+		}
+		return nil
+	})
+	return findings, err
+}
+
+// requirePassword enables authentication, and lets the later calls of package launch log in.
+func requirePassword(ctx context.Context, c *launch.Cluster) error {
+	const user, password = "root", "the password of root"
+	client, err := clientv3.New(configAt(c, c.Members[0]))
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	c.LogIn(user, password)
+	return errors.Join(
+		errorOf(client.UserAdd(ctx, user, password)),
+		errorOf(client.UserGrantRole(ctx, user, "root")),
+		errorOf(client.AuthEnable(ctx)),
+	)
+}
