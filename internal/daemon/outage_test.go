@@ -94,3 +94,25 @@ func TestEarlyTimeIsNoFailure(t *testing.T) {
 		}
 	})
 }
+
+// Commands ask each member for its audit file, although the manual advises only two. That must fire no alert.
+func TestMissingFeatureIsNoFailure(t *testing.T) {
+	membertest.Virtual(t, func(t *testing.T) {
+		c := membertest.StartCluster(t, 1)
+		conn := c.Client(c.Members[0]).ActiveConnection()
+		lines, auditErr := holdfastpb.NewClusterClient(conn).Audit(t.Context(), &holdfastpb.AuditRequest{})
+		for auditErr == nil {
+			_, auditErr = lines.Recv()
+		}
+		_, repairErr := holdfastpb.NewClusterClient(conn).Repair(t.Context(), &holdfastpb.RepairRequest{})
+		for _, err := range []error{auditErr, repairErr} {
+			if status.Code(err) != codes.FailedPrecondition {
+				t.Errorf("the caller gets %v", err)
+			}
+		}
+		metrics := page(t, "http://"+c.Members[0].ClientAddress+"/metrics")
+		if counted := regexp.MustCompile(`grpc_code="FailedPrecondition".* [1-9]`).FindString(metrics); counted != "" {
+			t.Error(counted)
+		}
+	})
+}

@@ -15,6 +15,7 @@ import (
 
 	"holdfast/internal/api/access"
 	"holdfast/internal/feature/audit/auditlog"
+	"holdfast/internal/feature/audit/auditor"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/state/changelog"
 	"holdfast/internal/state/command"
@@ -175,6 +176,9 @@ func (c *holdfastClusterServer) Audit(r *holdfastpb.AuditRequest, stream grpc.Se
 	})
 	if _, known := status.FromError(err); known {
 		return err
+	}
+	if errors.Is(err, auditor.ErrNoFile) {
+		return mistakeError{codes.NotFound, err.Error()}
 	}
 	return status.Error(codes.FailedPrecondition, err.Error())
 }

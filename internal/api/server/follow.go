@@ -30,7 +30,7 @@ type followServer struct {
 func askLeader[A proto.Message](ctx context.Context, s *Server, method string, request proto.Message, answer A) (A, error) {
 	var none A
 	if s.o.Source == nil {
-		return none, status.Error(codes.FailedPrecondition, "this member follows no other cluster")
+		return none, mistakeError{codes.NotFound, "this member follows no other cluster"}
 	}
 	if err := s.o.Source.Ask(ctx, method, request, answer); err != nil {
 		if ctx.Err() != nil {

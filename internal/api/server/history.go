@@ -100,7 +100,7 @@ func (h *historyServer) serve(ctx context.Context, iv command.Interval, respond 
 		case errors.Is(err, history.ErrUnknown) && archive.IsUnusable(err):
 			return status.Error(codes.FailedPrecondition, err.Error())
 		case errors.Is(err, history.ErrUnknown):
-			return outOfRangeError{status.New(codes.FailedPrecondition, err.Error())}
+			return mistakeError{codes.OutOfRange, err.Error()}
 		}
 		return err
 	})

@@ -20,20 +20,25 @@ type counters struct {
 	handled  [codes.Unauthenticated + 1]atomic.Uint64
 }
 
-// outOfRangeError is a caller's request for a past that is not kept. The caller gets the status of earlier releases.
-// But it is counted like a compacted revision, because alerts take that status for a failure of the server.
-type outOfRangeError struct{ status *status.Status }
+// mistakeError is a caller's request for something that is not there, such as a past that is not kept. The caller gets
+// FailedPrecondition, as from earlier releases. Alerts take that code for a failure, so another is counted.
+type mistakeError struct {
+	counted codes.Code
+	text    string
+}
 
-func (e outOfRangeError) Error() string { return e.status.Err().Error() }
+func (e mistakeError) Error() string { return e.GRPCStatus().Err().Error() }
 
 // GRPCStatus returns what the caller gets.
-func (e outOfRangeError) GRPCStatus() *status.Status { return e.status }
+func (e mistakeError) GRPCStatus() *status.Status {
+	return status.New(codes.FailedPrecondition, e.text)
+}
 
 // done counts the end of a call.
 func (c *counters) done(err error) {
 	code := codes.OK
-	if _, mistake := errors.AsType[outOfRangeError](err); mistake {
-		code = codes.OutOfRange
+	if mistake, ok := errors.AsType[mistakeError](err); ok {
+		code = mistake.counted
 	} else if err != nil {
 		if code = status.Code(err); code == codes.Unknown {
 			code = status.FromContextError(err).Code()

@@ -26,7 +26,9 @@ func (c *holdfastClusterServer) Repair(ctx context.Context, r *holdfastpb.Repair
 	switch {
 	case err != nil && ctx.Err() != nil:
 		return nil, status.FromContextError(ctx.Err()).Err()
-	case errors.Is(err, integrity.ErrNothingToRepair), errors.Is(err, integrity.ErrRepairing),
+	case errors.Is(err, integrity.ErrNothingToRepair):
+		return nil, mistakeError{codes.NotFound, err.Error()}
+	case errors.Is(err, integrity.ErrRepairing),
 		errors.Is(err, integrity.ErrNobodyToAsk), errors.Is(err, integrity.ErrDiverged):
 		return nil, status.Error(codes.FailedPrecondition, err.Error())
 	case err != nil:
@@ -51,7 +53,7 @@ func (c *holdfastClusterServer) repairOther(ctx context.Context, member uint64) 
 	case err != nil && ctx.Err() != nil:
 		return nil, status.FromContextError(ctx.Err()).Err()
 	case err != nil && strings.Contains(err.Error(), integrity.ErrNothingToRepair.Error()): // only its text comes from the other member
-		return nil, status.Error(codes.FailedPrecondition, integrity.ErrNothingToRepair.Error())
+		return nil, mistakeError{codes.NotFound, integrity.ErrNothingToRepair.Error()}
 	case err != nil && strings.Contains(err.Error(), integrity.ErrDiverged.Error()):
 		return nil, status.Error(codes.FailedPrecondition, integrity.ErrDiverged.Error())
 	case err != nil:
