@@ -219,6 +219,19 @@ func testRepairDamage(t *testing.T) {
 	if _, err := through.Get(within(t), "key1", clientv3.WithSerializable()); !errors.Is(err, rpctypes.ErrCorrupt) {
 		t.Errorf("it answers %v", err)
 	}
+	// It applies nothing, so the lists of members and alarms would wait until their deadline.
+	for client, want := range map[*clientv3.Client]error{c.Client(c.Members...): nil, through: rpctypes.ErrCorrupt} {
+		for range 6 {
+			if _, err := client.MemberList(within(t)); !errors.Is(err, want) {
+				t.Fatalf("the list of members at %v: %v", client.Endpoints(), err)
+			}
+		}
+		for range 6 {
+			if _, err := client.AlarmList(within(t)); !errors.Is(err, want) {
+				t.Fatalf("the list of alarms at %v: %v", client.Endpoints(), err)
+			}
+		}
+	}
 	c.Eventually("repair", func(ctx context.Context) error { return repairCall(ctx, through) })
 	c.MustRead(through, "key1", "new")
 	c.MustRead(through, "key100", value(100))

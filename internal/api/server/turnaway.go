@@ -1,9 +1,11 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -120,7 +122,7 @@ func (s *Server) refuseIfUnhealthy(ctx context.Context, m *method, request []byt
 	if m.state && state.Has(health.RefusesData) {
 		return s.redirect(ctx, state, m.callKind(), request)
 	}
-	if !state.Has(health.MovesClients) || !s.needsMajority(m, request) {
+	if !state.Has(health.MovesClients|health.RefusesQuorumCalls) || !s.needsMajority(m, request) {
 		return nil
 	}
 	// Without any majority, those who recover the cluster get etcd's timeout. But a member that is cut off looks the
@@ -155,6 +157,9 @@ func (s *Server) treatmentOf(client clientkind.Kind, kind callKind, state health
 // is or becomes healthy, and if the call is due to get etcd's "no leader".
 func (s *Server) turnAway(ctx context.Context, kind callKind, request []byte) error {
 	state, changed := s.Verdict()
+	if state.Has(health.RefusesQuorumCalls) {
+		return cmp.Or(s.redirect(ctx, state, kind, request), rpctypes.ErrGRPCCorrupt)
+	}
 	client := clientkind.Of(ctx)
 	t, departs := s.treatmentOf(client, kind, state)
 	if !departs || wantsLeader(ctx) && s.longLeaderless() {

@@ -36,6 +36,7 @@ func TestAnswersOfEachCondition(t *testing.T) {
 		{in(health.Quarantined), false, "200 503 503 503 NOT_SERVING Unavailable DataLoss"},
 		{in(health.Quarantined), true, "200 503 503 503 NOT_SERVING DataLoss DataLoss"},
 		{sole, false, "200 503 503 503 NOT_SERVING DataLoss DataLoss"},
+		{in(health.Damaged), false, "200 503 503 503 NOT_SERVING Unavailable DataLoss"},
 		{in(health.Diverged), false, "200 503 503 503 NOT_SERVING Unavailable DataLoss"},
 	} {
 		memnet.Virtual(t, func(t *testing.T) {

@@ -12,6 +12,7 @@ const (
 	Stuck                 // its Raft loop has not turned for a minute, although its disk works
 	Outdated              // a migration has moved the keys to another cluster
 	Quarantined           // its data is damaged, or differs from the majority's
+	Damaged               // it is Quarantined, and discards the entries that it gets
 	Diverged              // it has committed writes that the leader lacks
 )
 
@@ -25,6 +26,9 @@ const (
 	RefusesCurrent
 	// RefusesData refuses all reads and writes, ends streams and gRPC's SERVING, and fails /readyz and /health.
 	RefusesData
+	// RefusesQuorumCalls refuses the other calls that need a majority, such as the list of members. They would hang,
+	// because the member applies nothing.
+	RefusesQuorumCalls
 	// FailsQuorumProbes fails the linearizable read of /readyz and /health at once, because it would hang.
 	FailsQuorumProbes
 	// FailsLocalProbes does the same for their serializable read.
@@ -44,7 +48,8 @@ var effects = [...]Effect{
 	Stuck:       FailsLivez,
 	Outdated:    RefusesCurrent,
 	Quarantined: RefusesData,
-	Diverged:    RefusesData,
+	Damaged:     RefusesData | RefusesQuorumCalls,
+	Diverged:    RefusesData | RefusesQuorumCalls,
 }
 
 // Verdict says whether a member serves. Clients, probes, the service manager and the record all get their answers from
@@ -108,7 +113,7 @@ func (v Verdict) Reason() string {
 	switch v.Condition() {
 	case Diverged:
 		return "it has writes that the leader lacks"
-	case Quarantined:
+	case Quarantined, Damaged:
 		return "its data is damaged"
 	case Outdated:
 		return "its keys are out of date"

@@ -60,7 +60,8 @@ func (n *Node) Verdict() (_ health.Verdict, changed <-chan struct{}) {
 	v, trust := health.VerdictOf(state), n.Trust.Level()
 	v.PeersServe = n.monitor.peersServe.Load()
 	return v.With(health.Stuck, n.monitor.stuck.Load()).
-		With(health.Quarantined, trust != Trusted).With(health.Diverged, trust == Diverged), changed
+		With(health.Quarantined, trust != Trusted).With(health.Damaged, trust != Trusted && n.Damaged()).
+		With(health.Diverged, trust == Diverged), changed
 }
 
 // FaultOf returns the fault that another member has just reported, or health.None.
@@ -217,12 +218,13 @@ func (n *Node) Stalled() (disk bool, err error) {
 
 // reportMetrics reports the health of the member and of its links.
 func (m *monitor) reportMetrics(r metric.Report) {
-	state, _ := m.node.Health()
+	state, _ := m.node.Verdict()
 	for _, fault := range health.Faults {
 		r.Gauge("holdfast_health_fault", "1 for the fault that keeps this member from serving requests that need a majority.",
 			metric.Bool(fault == state.Fault), "fault", fault.String())
 	}
-	r.Gauge("holdfast_health_turns_clients_away", "1 while this member wants its clients to use other members.", metric.Bool(state.TurnsAway))
+	r.Gauge("holdfast_health_turns_clients_away", "1 while this member wants its clients to use other members.",
+		metric.Bool(state.TurnsAway || state.Redirects()))
 	m.mu.Lock()
 	lost, lag := m.mu.health.Lost(), m.mu.health.Lag()
 	m.mu.Unlock()
