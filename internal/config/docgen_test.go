@@ -89,6 +89,10 @@ absent.
 A line break at the end of a value is ignored with a warning, because files that were saved on
 Windows leave a carriage return there. Other control characters are refused.
 
+Durations may have days and weeks, as in ` + "`90d` or `1w12h`" + `. Sizes may have a decimal unit, as in
+` + "`8GB` or `8G`, or a binary one, as in `8GiB` or `8Gi`" + `. The flags of commands accept the same. What
+etcd takes as a number of seconds, such as a TTL, has no unit.
+
 ### The configuration file
 
 With ` + "`--config-file` (or `HOLDFAST_CONFIG_FILE`, `ETCD_CONFIG_FILE`" + `) all settings come from a YAML

@@ -4,15 +4,14 @@ import (
 	"fmt"
 	"net/url"
 	"reflect"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
-	"github.com/dustin/go-humanize"
 	"github.com/dustin/go-humanize/english"
 
+	"holdfast/internal/lib/sizetext"
 	"holdfast/internal/lib/timetext"
 )
 
@@ -93,7 +92,7 @@ func (s Setting) decodeNumber(text string) (v int64, complaint string) {
 		d, err = timetext.ParseDuration(text)
 		v = int64(d)
 	case Bytes:
-		v, err = parseBytes(text)
+		v, err = sizetext.Parse(text)
 	default:
 		v, err = strconv.ParseInt(text, 0, 64)
 	}
@@ -165,25 +164,6 @@ var byteUnits = []struct {
 	suffix string
 	bytes  int64
 }{{"GiB", gib}, {"MiB", mib}, {"KiB", kib}}
-
-// sizeWithUnit has no comma, which may be a decimal point, and no small m, which means a thousandth in Kubernetes.
-var sizeWithUnit = regexp.MustCompile(`^\s*([+-]?)(\d+(?:\.\d+)?)\s*((?i:[kmgt]i?b|b)|[kKMGT]i?)$`)
-
-// parseBytes reads a number of bytes, with or without a unit. 8GB and 8G are decimal, and 8GiB and 8Gi binary.
-func parseBytes(text string) (int64, error) {
-	match := sizeWithUnit.FindStringSubmatch(text)
-	if match == nil {
-		return strconv.ParseInt(text, 0, 64)
-	}
-	size, err := humanize.ParseBigBytes(match[2] + match[3])
-	if err != nil || !size.IsInt64() || size.Int64() > 1<<62 {
-		return 0, strconv.ErrRange
-	}
-	if match[1] == "-" {
-		return -size.Int64(), nil
-	}
-	return size.Int64(), nil
-}
 
 // formatBytes uses a unit only if the number is exact with it.
 func formatBytes(v int64) string {

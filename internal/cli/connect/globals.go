@@ -79,8 +79,10 @@ func (g *Globals) RegisterEtcdctl(fs *pflag.FlagSet) {
 		"interval between keepalive pings on an idle connection")
 	cmdline.DurationVar(own, &g.keepaliveTimeout, "keepalive-timeout", 6*time.Second,
 		"how long to wait for the response to a keepalive ping")
-	own.IntVar(&g.maxRequestBytes, "max-request-bytes", 0, "largest request to send, in bytes (0 means 2 MiB)")
-	own.IntVar(&g.maxRecvBytes, "max-recv-bytes", 0, "largest response to accept, in bytes (0 means 2 GiB less one byte)")
+	cmdline.SizeVar(own, &g.maxRequestBytes, "max-request-bytes", 0,
+		"largest request to send, in bytes (0 means 2 MiB)")
+	cmdline.SizeVar(own, &g.maxRecvBytes, "max-recv-bytes", 0,
+		"largest response to accept, in bytes (0 means 2 GiB less one byte)")
 
 	own.BoolVar(&g.insecureTransport, "insecure-transport", true, "connect without TLS unless an endpoint or a certificate requires it")
 	own.BoolVar(&g.insecureDiscovery, "insecure-discovery", true, "accept SRV records that name endpoints without TLS")

@@ -93,8 +93,8 @@ func startCommand() *cobra.Command {
 	cmdline.DurationVar(f, &s.dialKeepalive.timeout, "dial-keepalive-timeout", 20*time.Second,
 		"how long to wait for a member to answer a keepalive ping")
 	f.BoolVar(&s.withoutStream, "permit-without-stream", false, "send keepalive pings to a member even without open calls")
-	f.IntVar(&s.send, "max-send-bytes", 3<<19, "largest request that is passed on, in bytes")
-	f.IntVar(&s.recv, "max-recv-bytes", math.MaxInt32, "largest response that is passed on, in bytes")
+	cmdline.SizeVar(f, &s.send, "max-send-bytes", 3<<19, "largest request that is passed on, in bytes")
+	cmdline.SizeVar(f, &s.recv, "max-recv-bytes", math.MaxInt32, "largest response that is passed on, in bytes")
 
 	f.StringVar(&s.cert, "cert", "", "`file` of the certificate presented to members (PEM); it must not have a common name")
 	f.StringVar(&s.key, "key", "", "`file` of its private key (PEM)")
