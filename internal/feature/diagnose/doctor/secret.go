@@ -38,19 +38,21 @@ func (m *endpointState) requiresCertificate() bool {
 	return m.requestsCertificate && !optional
 }
 
-// checkSecrets reports secret files that are exposed or differ, and client certificates that end soon.
-func (f *facts) checkSecrets(r *findingList, members []*endpointState) {
-	for _, m := range members {
-		if m.metrics.on("holdfast_secret_readable_by_all") {
-			r.add("secret-readable", "endpoint", m.endpoint)
-		}
-		const ends = "holdfast_client_certificate_end_seconds"
-		for _, client := range m.metrics.values(ends, "client") {
-			if end := time.Unix(int64(m.metrics.value(ends)), 0); end.Sub(f.now) < f.limits.Certificate {
-				r.add("client-certificate-ending", "client", client, "date", formatDate(end))
-			}
+// checkOwnSecret reports a secret file that is exposed, and client certificates that end soon.
+func (f *facts) checkOwnSecret(r *findingList, m *endpointState) {
+	if m.metrics.on("holdfast_secret_readable_by_all") {
+		r.add("secret-readable", "endpoint", m.endpoint)
+	}
+	const ends = "holdfast_client_certificate_end_seconds"
+	for _, client := range m.metrics.values(ends, "client") {
+		if end := time.Unix(int64(m.metrics.value(ends)), 0); end.Sub(f.now) < f.limits.Certificate {
+			r.add("client-certificate-ending", "client", client, "date", formatDate(end))
 		}
 	}
+}
+
+// checkSecrets reports secret files that differ.
+func (f *facts) checkSecrets(r *findingList, members []*endpointState) {
 	known := slices.DeleteFunc(slices.Clone(members), func(m *endpointState) bool { return m.metrics == nil })
 	changing := false
 	values, text := groupBy(known, func(m *endpointState) string {
