@@ -18,6 +18,7 @@ import (
 	"holdfast/internal/cli/connect"
 	"holdfast/internal/cli/terminal"
 	"holdfast/internal/feature/diagnose/doctor"
+	"holdfast/internal/lib/event"
 	"holdfast/internal/lib/shell"
 	"holdfast/internal/lib/timetext"
 )
@@ -148,8 +149,17 @@ func incidentLines(incidents []doctor.Incident, room int, screen terminal.Screen
 	if len(incidents) > room {
 		room-- // for the line with the earlier ones
 	}
-	for ; len(incidents) > min(room, shownIncidents); incidents = incidents[1:] {
-		earlier = append(earlier, shell.Text(incidents[0].Kind))
+	isErrors := func(i doctor.Incident) bool { return event.Kind(i.Kind) == event.Errors }
+	for len(incidents) > min(room, shownIncidents) {
+		// Any stranger can cause errors, so all but one of them go before the oldest incident does.
+		drop := slices.IndexFunc(incidents, isErrors)
+		if drop < 0 || !slices.ContainsFunc(incidents[drop+1:], isErrors) {
+			drop = 0
+		}
+		if kind := shell.Text(incidents[drop].Kind); !slices.Contains(earlier, kind) {
+			earlier = append(earlier, kind)
+		}
+		incidents = slices.Delete(incidents, drop, drop+1)
 	}
 	if len(earlier) > 0 {
 		text += wrap("earlier   ", strings.Join(earlier, ", "), screen)

@@ -37,6 +37,18 @@ func TestStatusNamesEarlierIncidents(t *testing.T) {
 	}
 }
 
+// The failures of strangers do not displace an accident.
+func TestStatusKeepsAccidentBesideErrors(t *testing.T) {
+	var incidents []doctor.Incident
+	for _, kind := range []string{"deletions", "crashed", "slow", "paused", "errors", "errors", "errors"} {
+		incidents = append(incidents, doctor.Incident{Kind: kind, Text: "about " + kind})
+	}
+	got := incidentLines(incidents, shownIncidents+1, terminal.Screen{})
+	if !strings.Contains(got, "earlier   errors\n") || !strings.Contains(got, "about deletions") {
+		t.Errorf("the lines are:%s", got)
+	}
+}
+
 // A busy machine has more incidents. They must not push the verdict of a lost majority off the screen.
 func TestStatusFitsOneScreen(t *testing.T) {
 	cmd := new(cobra.Command)
