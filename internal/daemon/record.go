@@ -69,7 +69,7 @@ func (m *Member) recordRefusal(from net.Addr, err error) {
 	if reason == "" {
 		return
 	}
-	failure := record.Failure{Reason: reason, Connection: true, Denied: true}
+	failure := record.Failure{Reason: reason, Connection: true, Denied: true, User: name}
 	m.record.Calls.AddFailure(failure, func() *holdfastpb.ClientLoad {
 		host, _, _ := net.SplitHostPort(from.String()) // empty for a Unix socket
 		return &holdfastpb.ClientLoad{User: name, Address: host}

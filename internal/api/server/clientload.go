@@ -72,8 +72,11 @@ func (s *Server) countFailure(ctx context.Context, m *method, c *finishedCall) {
 	if c.err == nil || metLimit(c.err) || isRoutine(m, c.err) || errors.Is(c.err, errTryAnother) {
 		return
 	}
-	denied := isDenial(c.err) || errors.Is(c.err, rpctypes.ErrGRPCAuthFailed)
-	s.o.Record.Calls.AddFailure(record.Failure{Reason: reasonOf(c.err), Denied: denied}, func() *holdfastpb.ClientLoad {
+	failure := record.Failure{Reason: reasonOf(c.err)}
+	if isDenial(c.err) || errors.Is(c.err, rpctypes.ErrGRPCAuthFailed) {
+		failure.Denied, failure.User = true, cmp.Or(c.login, s.Access.UserOf(ctx))
+	}
+	s.o.Record.Calls.AddFailure(failure, func() *holdfastpb.ClientLoad {
 		row := s.describeCall(ctx, m.name, c.request)
 		row.User = cmp.Or(c.login, row.User)
 		return row

@@ -15,7 +15,8 @@ type burstRule struct {
 	by    []measure // of the clients that are kept for the blame
 	// addsUp means that least applies to the total of the burst, and not to a single period.
 	addsUp bool
-	// pause is set if no amount is ever usual. The burst then goes on across pauses of this length.
+	// pause is set if no amount is ever usual. The burst then goes on across pauses of this length. If it lasts
+	// longer than that, a quarter of least is enough.
 	pause time.Duration
 }
 
@@ -81,7 +82,8 @@ func (b *burst) observe(rule burstRule, p *holdfastpb.Period, amount float64, ro
 
 func (r *run) add(rule burstRule, p *holdfastpb.Period, amount float64, rows []*row) {
 	r.until, r.total, r.peak = p.Point.Time, r.total+amount, max(r.peak, amount)
-	r.large = r.total >= rule.least
+	lasting := rule.pause > 0 && r.until-r.start > rule.pause.Milliseconds()
+	r.large = r.total >= rule.least || lasting && r.total >= rule.least/4
 	for _, one := range rows {
 		if slices.ContainsFunc(rule.by, func(m measure) bool { return *m.of(one) > 0 }) {
 			r.rows = append(r.rows, one)

@@ -82,6 +82,28 @@ func (d deletions) sums() (all, main deletionSum) {
 	return all, main
 }
 
+// maxParts is how many parts of a burst its line can name.
+const maxParts = 4
+
+// describeParts names the groups that would each be a burst alone, if there are a few. Kubernetes keeps all keys in one
+// tree, so an accident there may share its burst with a routine job.
+func (d deletions) describeParts() string {
+	var parts []string
+	inOrder := func(a, b *deletionSum) int {
+		return cmp.Or(cmp.Compare(a.first, b.first), bytes.Compare(a.prefix, b.prefix))
+	}
+	for _, g := range slices.SortedFunc(maps.Values(d), inOrder) {
+		if prefix := string(wholeSegments(g.prefix)); prefix != "" && float64(g.keys) >= deletionRule.least {
+			parts = append(parts,
+				fmt.Sprintf("%d under %s from revision %d", g.keys, cleanText(prefix, maxNameBytes), g.first))
+		}
+	}
+	if len(parts) < 2 || len(parts) > maxParts {
+		return ""
+	}
+	return " (" + strings.Join(parts, ", ") + ")"
+}
+
 // AddDeletion counts a command that the member has applied.
 func (s *Sampler) AddDeletion(d machine.Deletion) {
 	at := d.Wall / int64(time.Millisecond)
@@ -163,8 +185,8 @@ func (b *deletionBurst) inspect(member string, p *holdfastpb.Period, deleted del
 	if main.last > main.first {
 		revisions = fmt.Sprint("revisions ", main.first, " to ", main.last)
 	}
-	e := r.episode(event.Deletions, "deletions", "%d keys were deleted within %s at %s",
-		all.keys, lengthOf(main.from, main.until), revisions)
+	e := r.episode(event.Deletions, "deletions", "%d keys were deleted within %s at %s%s",
+		all.keys, lengthOf(main.from, main.until), revisions, b.sums.describeParts())
 	prefix := string(wholeSegments(main.prefix))
 	e.Time, e.Until, e.Topic, e.Advice = b.start, main.until, prefix, undeleteAdvice(prefix, main)
 	if own := int64(byDeleted.total(r.rows)); own > all.keys/2 {
@@ -189,4 +211,29 @@ func undeleteAdvice(prefix string, sum deletionSum) string {
 		words = append(words, "--")
 	}
 	return "to bring them back: " + shell.Command(append(words, prefix)...)
+}
+
+// mergeOlderDeletions dates the deletions that release 0.5.0 has recorded at the start of their period, because a
+// restore to its end would lack the keys. During an upgrade a newer member has counted them too, but without their
+// client.
+func mergeOlderDeletions(events []*recorded) {
+	others := slices.DeleteFunc(slices.Clone(events), func(e *recorded) bool {
+		return event.Kind(e.Kind) != event.Deletions || e.Until == 0
+	})
+	for _, old := range events {
+		if event.Kind(old.Kind) != event.Deletions || old.Until != 0 {
+			continue
+		}
+		end := old.Time
+		old.Time -= intervalMillis
+		_, client, _ := strings.Cut(old.Text, ", mostly ")
+		for _, e := range others {
+			if e.Time > end || e.Until < old.Time || !strings.Contains(client, e.Topic) {
+				continue
+			}
+			if old.Merged = true; e.Culprit == "" && client != "" {
+				e.Culprit = ", mostly " + client + " through " + old.Member
+			}
+		}
+	}
 }

@@ -55,8 +55,10 @@ func (r *Record) update(e *recorded) {
 	}
 	open.current = e
 	open.versions++
-	// Most bursts are over by their second version, so they are stored once.
-	due := open.versions > 1 && bits.OnesCount(open.versions) == 1 || open.versions%versionsPerHour == 0
+	// Most bursts are over by their second version, so they are stored once. A deletion does not wait for that, because
+	// its revision is needed most after a crash.
+	waits := open.versions == 1 && event.Kind(e.Kind) != event.Deletions
+	due := !waits && bits.OnesCount(open.versions) == 1 || open.versions%versionsPerHour == 0
 	if open.allowed && (due || !e.Lasts) {
 		r.add(r.events, time.Now().UnixMilli(), e)
 	}

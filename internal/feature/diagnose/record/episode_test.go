@@ -90,7 +90,8 @@ func TestLockOut(t *testing.T) {
 		defer r.Close(nil)
 		for i := range 1000 {
 			if i%12 == 0 && i < 960 {
-				r.Calls.AddFailure(Failure{"it has expired", true, true}, func() *row { return &row{User: "shop"} })
+				f := Failure{Reason: "it has expired", Connection: true, Denied: true, User: "shop"}
+				r.Calls.AddFailure(f, func() *row { return &row{User: "shop"} })
 			}
 			if pass(r, Interval, 0); i == 900 {
 				mustTell(t, Open("m1", fs, "data/record"), "it has expired; it was not over at")
@@ -156,4 +157,101 @@ func TestGoldenEpisodes(t *testing.T) {
 			"1200 keys were deleted within 10 s at revisions 5 to 6, mostly Txn of /a/b by user u through m1; "+
 			"it was not over at 2000-01-01T00:00:20Z; to bring them back: holdfast undelete --at=4 --prefix /a/\n")
 	})
+}
+
+// Each application that is locked out is named, however much a stranger fails in the same way. One that spreads its
+// attempts over the members sends each of them only a few.
+func TestLockOutsBesideStranger(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		r := start(disk(t))
+		defer r.Close(nil)
+		fail := func(user string, times int) {
+			for range times {
+				f := Failure{Reason: "wrong password", Denied: true, User: user}
+				r.Calls.AddFailure(f, func() *row { return &row{User: user} })
+			}
+		}
+		fail("billing", 20)
+		fail("typist", 6)
+		for range 5 {
+			fail("", 300)
+			fail("shop", 1)
+			pass(r, time.Minute, 0)
+		}
+		mustTell(t, r, "20 calls failed on m1 within 60 s, mostly calls by user billing")
+		mustTell(t, r, "5 calls failed on m1 within 5m0s, mostly calls by user shop")
+		if got := Notable(storyOf(t, r)); len(got) != 3 || strings.Contains(told(t, r), "typist") {
+			t.Error(got)
+		}
+	})
+}
+
+// An accident beside a routine job of the same tree has its own prefix and revision in the line.
+func TestDeletionsNameTheirParts(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		r := start(disk(t))
+		defer r.Close(nil)
+		pass(r, Interval, 0)
+		for i := range 14 {
+			if deleteNow(r, 10+2*i, "/registry/events/", 600); i == 9 {
+				deleteNow(r, 29, "/registry/pods/", 900)
+			}
+			pass(r, Interval, 0)
+		}
+		mustTell(t, r, "(8400 under /registry/events/ from revision 10, 900 under /registry/pods/ from revision 29)")
+	})
+}
+
+// A member may crash soon after a mass deletion, or because of it.
+func TestDeletionSurvivesCrash(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		fs := disk(t)
+		r := start(fs)
+		defer r.Close(nil)
+		deleteNow(r, 2, "/a/", 600)
+		pass(r, Interval, 0)
+		mustTell(t, Open("m1", fs, "data/record"), "600 keys were deleted")
+	})
+}
+
+// "status" always has the latest incident of a kind, even beside larger ones.
+func TestLatestStaysNotable(t *testing.T) {
+	var events []*recorded
+	for i := range int64(5) {
+		events = append(events, &recorded{Time: i, Kind: string(event.Deletions), Topic: fmt.Sprint(i), Amount: 9 - i})
+	}
+	if got := Notable(events); len(got) != topicsOfKind || got[0].Time != 0 || got[topicsOfKind-1].Time != 4 {
+		t.Error(got)
+	}
+}
+
+// A loop stays one if its runs have failing clients, or are killed before they have recorded their start.
+func TestRestartLoopInBadWeather(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		fs := disk(t)
+		for run := range 30 {
+			r := start(fs)
+			r.report(event.Errors, "calls failed")
+			r.Close(errors.New("no good"))
+			if time.Sleep(time.Second); run == 15 {
+				keepFirstEvent(t, r)
+			}
+		}
+		if starts := strings.Count(told(t, Open("m1", fs, "data/record")), "started with"); starts != keptRuns+1 {
+			t.Errorf("%d starts have their own line", starts)
+		}
+	})
+}
+
+// keepFirstEvent replaces the newest file of events by one that has only its first event.
+func keepFirstEvent(t *testing.T, r *Record) {
+	in := *r.folder()
+	paths, _, _ := r.events.files(in)
+	last := paths[len(paths)-1]
+	frames, err := readFile(in, last)
+	again := New("m1").events
+	defer again.closeFile()
+	if err = errors.Join(err, in.fs.Remove(last), again.write(in, MaxBytes, frames[0])); err != nil {
+		t.Fatal(err)
+	}
 }

@@ -17,6 +17,9 @@ type Failure struct {
 	Reason     string
 	Connection bool // it was refused before any call
 	Denied     bool // because of who the client is
+	// User is the existing user or the owner of the trusted certificate that was denied, if any. Each has a series of
+	// its own, so that a stranger who fails more often does not hide an application that is locked out.
+	User string
 }
 
 // failures are those of one period.
@@ -29,12 +32,19 @@ type failureCount struct {
 
 const maxFailureRows = 200
 
+// Beyond maxFailures in a period, further users share a series.
+const maxFailures = 32
+
 // lockOutPause is the longest pause within a series of denials. gRPC waits up to two minutes before it connects again.
 const lockOutPause = 3 * time.Minute
 
 // AddFailure counts a failure. describe returns its client and its keys, and is called only for some.
 func (s *Sampler) AddFailure(f Failure, describe func() *holdfastpb.ClientLoad) {
+	f.User = cleanText(f.User, maxNameBytes)
 	s.mu.Lock()
+	if s.mu.failures[f] == nil && len(s.mu.failures) >= maxFailures {
+		f.User = ""
+	}
 	wanted := s.mu.failures[f] == nil || len(s.mu.failures[f].rows) < maxFailureRows
 	s.mu.Unlock()
 	var r *row
@@ -72,17 +82,24 @@ func (d *detector) inspectFailures(to *Record, p *holdfastpb.Period, failed fail
 			rule.pause = lockOutPause
 		}
 		r := b.observe(rule, p, float64(now.count), now.rows)
+		if f.Denied && b.run == nil {
+			delete(d.failed, f) // it has no average to keep, and users come and go
+		}
 		if r == nil {
 			continue
 		}
-		e := r.episode(event.Errors, to.name+" "+f.Reason, "%.0f calls failed on %s within %s%s; the error was %q",
+		topic := f.Reason
+		if f.User != "" {
+			topic += ": " + f.User
+		}
+		e := r.episode(event.Errors, to.name+" "+topic, "%.0f calls failed on %s within %s%s; the error was %q",
 			r.total, to.name, r.length(), blame(r.rows, byErrors), f.Reason)
 		if f.Connection {
 			e.Text = fmt.Sprintf("%s to %s failed within %s, mostly from %s: %s",
 				shell.Count(e.Amount, "connection"), to.name, r.length(),
 				describeOwner(heaviest(r.rows, byErrors)), f.Reason)
 		}
-		e.Topic = f.Reason
+		e.Topic = topic
 		to.update(e)
 	}
 }

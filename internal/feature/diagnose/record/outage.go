@@ -12,8 +12,8 @@ import (
 	"holdfast/internal/lib/event"
 )
 
-// No member can tell a lost quorum from being cut off. Their records together can: the cluster was down while one
-// member was cut off, and all others were cut off or did not run.
+// No member can tell a lost quorum from being cut off. Their records together can: the cluster was down while all
+// members were cut off or did not run.
 
 // outageMillis is how long before an outage its first signs may be recorded.
 const outageMillis = intervalMillis + handoverMillis
@@ -22,6 +22,7 @@ const outageMillis = intervalMillis + handoverMillis
 type absence struct {
 	from, until int64
 	cause       *recorded // nil if it has begun before the events at hand
+	started     int64     // when the member has started again, or 0
 }
 
 func (a absence) cutOff() bool { return event.Kind(a.cause.GetKind()) == event.Unhealthy }
@@ -38,14 +39,16 @@ func absencesOf(events []*recorded) map[string][]absence {
 		open := slices.IndexFunc(list, func(a absence) bool { return a.until == forever })
 		switch {
 		case kind == event.Paused: // its timer was due up to a second after the pause began
-			list = append(list, absence{e.Time - e.Amount - time.Second.Milliseconds(), e.Time, e})
+			list = append(list, absence{from: e.Time - e.Amount - time.Second.Milliseconds(), until: e.Time, cause: e})
 		case open >= 0 && (kind == event.Healthy || kind == event.Elected || kind == event.LeaderSeen):
 			list[open].until = e.Time
+		case open >= 0 && kind == event.Started:
+			list[open].started = cmp.Or(list[open].started, e.Time)
 		case open >= 0:
 		case endsRun(kind), kind == event.Unhealthy && strings.HasSuffix(e.Text, cutOff):
-			list = append(list, absence{e.Time, forever, e})
+			list = append(list, absence{from: e.Time, until: forever, cause: e})
 		case kind == event.Started && len(list) == 0:
-			list = append(list, absence{0, forever, nil})
+			list = append(list, absence{until: forever})
 		}
 		all[e.Member] = list
 	}
@@ -54,8 +57,7 @@ func absencesOf(events []*recorded) map[string][]absence {
 
 // findOutages returns an event for each time without a quorum, and marks the events that it tells. events are in order,
 // and come from so many members. silent more could not be asked.
-func findOutages(events []*recorded, members int, silent int) (outages []*recorded) {
-	absences := absencesOf(events)
+func findOutages(events []*recorded, absences map[string][]absence, members, silent int) (outages []*recorded) {
 	if len(absences) < members {
 		return nil // a member without events has had a quorum all the time
 	}
@@ -75,12 +77,68 @@ func findOutages(events []*recorded, members int, silent int) (outages []*record
 				current = append(current, absences[name][i])
 			}
 		}
-		if len(current) == len(absences) && slices.ContainsFunc(current, absence.cutOff) {
+		if len(current) == len(absences) && (slices.ContainsFunc(current, absence.cutOff) || allDown(current, silent)) {
 			outages = append(outages, describeOutage(start, current, silent))
 			markOutage(events, outages[len(outages)-1])
 		}
 	}
 	return outages
+}
+
+// allDown reports whether these absences are the ends of the runs of most members, as after a power cut. An absence
+// without a cause may be the time before a member has joined. The lines of a sole member need no summary, and it is no
+// incident if an operator has stopped all members.
+func allDown(absences []absence, silent int) bool {
+	end, planned := int64(forever), true
+	for _, a := range absences {
+		if !endsRun(event.Kind(a.cause.GetKind())) {
+			return false
+		}
+		end, planned = min(end, a.until), planned && event.Kind(a.cause.Kind) == event.Stopped
+	}
+	// A crash may be dated too early. So if one member has found a leader before any other had started again, the
+	// others still ran.
+	started := 0
+	for _, a := range absences {
+		if end == forever || a.started != 0 && a.started <= end {
+			started++
+		}
+	}
+	return !planned && started > 1 && len(absences) > silent
+}
+
+// markLostLinks marks the loss and the return of a link while one of its ends was absent or in a restart loop, because
+// that member's line tells them. A loss that has lasted longer is another fault.
+func markLostLinks(events []*recorded, absences map[string][]absence) {
+	loops := map[string][]absence{}
+	for _, e := range events {
+		if event.Kind(e.Kind) == event.Restarts {
+			loops[e.Member] = append(loops[e.Member], absence{from: e.Time, until: e.Until, cause: e})
+		}
+	}
+	explained := func(lost *recorded, until int64) bool {
+		covers := func(a absence) bool {
+			return a.cause != nil && a.from-handoverMillis <= lost.Time && until-handoverMillis <= a.until
+		}
+		return slices.ContainsFunc(slices.Concat(
+			absences[lost.Member], absences[lost.Peer], loops[lost.Member], loops[lost.Peer]), covers)
+	}
+	open := map[[2]string]*recorded{}
+	for _, e := range events {
+		ends := [2]string{e.Member, e.Peer}
+		switch lost := open[ends]; event.Kind(e.Kind) {
+		case event.LinkLost:
+			open[ends] = e
+		case event.LinkRestored:
+			if delete(open, ends); lost != nil && explained(lost, e.Time) {
+				lost.Merged, e.Merged = true, true
+			}
+		default:
+		}
+	}
+	for _, lost := range open {
+		lost.Merged = explained(lost, forever)
+	}
 }
 
 // describeOutage returns the event of an outage, in which each member that has answered has one of these absences.
@@ -98,6 +156,9 @@ func describeOutage(start int64, absences []absence, silent int) *recorded {
 			what, _, _ := strings.Cut(a.cause.Text, ": ")
 			causes = append(causes, what)
 		}
+	}
+	if e.Member == "" { // all were down
+		e.Member = absences[0].cause.Member
 	}
 	e.Cause = cmp.Or(strings.Join(causes, ", and "), "its members did not reach each other")
 	e.Text = "the cluster was down without a quorum"

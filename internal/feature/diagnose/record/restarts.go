@@ -21,6 +21,7 @@ var routineKinds = []event.Kind{
 	event.Started, event.Stopped, event.Failed, event.Crashed, event.Restarts, event.Paused,
 	event.Elected, event.LeaderSeen, event.Handover, event.LinkLost, event.LinkRestored, event.Unhealthy, event.Healthy,
 	event.Quarantined, event.Diverged, event.Finding, event.Slow, event.Load, event.Watches,
+	event.Errors, event.Refused, event.Throttled, event.Growth, event.Snapshot,
 }
 
 // foldLastRun returns the event that takes the place of the member's last run, and the file of that run. The event is
@@ -38,7 +39,8 @@ func (r *Record) foldLastRun(in folder) (_ *recorded, path string) {
 	}
 	loop := firstOfKind(events, event.Restarts)
 	if loop == nil {
-		loop = &recorded{Time: start.Time, Kind: string(event.Restarts), Member: r.name, Subject: r.name}
+		began := min(start.Time, events[0].Time) // the file may begin with the crash of the run before
+		loop = &recorded{Time: began, Kind: string(event.Restarts), Member: r.name, Subject: r.name}
 		for i, next := 0, start; i < keptRuns; i++ {
 			var earlier []*recorded
 			if earlier, next = runBefore(in, paths[len(paths)-2-i], next.Time); next == nil {
@@ -64,7 +66,11 @@ func (r *Record) foldLastRun(in folder) (_ *recorded, path string) {
 func runBefore(in folder, path string, next int64) (events []*recorded, start *recorded) {
 	frames, err := readFile(in, path)
 	events = decodeEvents(frames)
-	if start = firstOfKind(events, event.Started); err != nil || next-start.GetTime() > loopPause.Milliseconds() {
+	start = firstOfKind(events, event.Started)
+	if loop := firstOfKind(events, event.Restarts); start == nil && loop != nil {
+		start = &recorded{Time: loop.Until} // the run has ended between its first two writes
+	}
+	if err != nil || next-start.GetTime() > loopPause.Milliseconds() {
 		return nil, nil
 	}
 	return events, start

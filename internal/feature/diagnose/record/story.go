@@ -43,6 +43,7 @@ func Story(q *holdfastpb.EventsRequest, parts []*holdfastpb.EventsResponse) *hol
 	byTime := func(a, b *holdfastpb.RecordedEvent) int { return cmp.Compare(a.Time, b.Time) }
 	slices.SortStableFunc(events, byTime)
 	dateCrashes(events)
+	mergeOlderDeletions(events)
 	slices.SortStableFunc(events, byTime)
 	silent := 0
 	for _, gap := range story.Gaps {
@@ -50,7 +51,9 @@ func Story(q *holdfastpb.EventsRequest, parts []*holdfastpb.EventsResponse) *hol
 			silent++
 		}
 	}
-	events = append(events, findOutages(events, len(parts)-silent, silent)...)
+	absences := absencesOf(events)
+	markLostLinks(events, absences)
+	events = append(events, findOutages(events, absences, len(parts)-silent, silent)...)
 	slices.SortStableFunc(events, byTime)
 	events = mergeEpisodes(dropRepeats(mergeLinks(mergeElections(events))))
 	events = slices.DeleteFunc(events, func(e *recorded) bool {
@@ -87,16 +90,22 @@ func completeText(e *recorded) {
 const topicsOfKind = 3
 
 // Notable returns what "status" tells of a story: the newest event of each kind and topic. Of many topics it keeps the
-// rarest and then the largest, so that a routine job does not displace an accident. Findings that last are left out,
-// because "status" has them anyway.
+// latest, the rarest and then the largest, so that a routine job does not displace an accident. Findings that last are
+// left out, because "status" has them anyway.
 func Notable(events []*recorded) []*recorded {
 	type topic struct{ kind, topic string }
-	newest, count := map[topic]*recorded{}, map[topic]int{}
+	newest, count, latest := map[topic]*recorded{}, map[topic]int{}, map[string]topic{}
 	for _, e := range events {
-		if t := (topic{e.Kind, e.Topic}); event.Kind(e.Kind) != event.Finding || !e.Lasts {
-			newest[t] = e
-			count[t]++
+		t := topic{e.Kind, e.Topic}
+		hidesLine := e.Merged && newest[t] != nil && !newest[t].Merged
+		if hidesLine || event.Kind(e.Kind) == event.Finding && e.Lasts {
+			continue
 		}
+		newest[t], latest[e.Kind] = e, t
+		count[t]++
+	}
+	for _, t := range latest {
+		count[t] = 0 // so it comes first
 	}
 	kept, ofKind := map[*recorded]bool{}, map[string]int{}
 	for _, t := range slices.SortedFunc(maps.Keys(newest), func(a, b topic) int {
