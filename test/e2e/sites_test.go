@@ -63,7 +63,9 @@ func TestLossOfMainSiteIntegration(t *testing.T) {
 	s.awaitRoles(s.west, nil) // nobody has restarted the other two
 	s.checkLedger(s.west...)
 	s.awaitArchived("/app/recovered")
-	s.backUp(survivor)
+	if r := s.backUp(survivor); strings.Contains(r.Stderr, "belongs to another cluster") {
+		t.Errorf("the backup after the recovery says %s", r.Stderr)
+	}
 	s.mustRestoreRecovered(s.archive)
 
 	s.step("the main site boots without contact, and writes to the archive and the backups")
@@ -73,9 +75,13 @@ func TestLossOfMainSiteIntegration(t *testing.T) {
 	s.check(cut.Heal())
 	s.start(s.east)
 	s.putLost(s.east[0], "/app/lost/after-boot")
-	s.backUp(s.east[0])
+	if r := s.backUp(s.east[0], "--keep=1"); strings.Contains(r.Stderr, "rm --") {
+		t.Errorf("the old site advises removing the recovered cluster's backup: %s", r.Stderr)
+	}
 	mustPrint(t, s.restore(s.archive), 128, "several histories")
-	mustPrint(t, s.restore(s.backups), 0, "may have backups of several clusters")
+	refusal := s.restore(s.backups)
+	mustPrint(t, refusal, 1, "two histories", "for the recovered cluster", "for the last backup")
+	s.mustRestoreRecovered(s.backups, regexp.MustCompile(`--to-revision=\d+`).FindString(refusal.Stderr))
 
 	s.step("the main site returns as observers")
 	s.start(s.west)
@@ -238,8 +244,9 @@ func (s *twoSites) recover(m *launch.Member, flags ...string) servertest.Result 
 	return servertest.Run(s.t, "", m.RecoverArgs(flags...)...)
 }
 
-func (s *twoSites) restore(from string) servertest.Result {
-	return servertest.Run(s.t, "", "restore", from, "--data-dir", filepath.Join(s.t.TempDir(), "restored"))
+func (s *twoSites) restore(from string, flags ...string) servertest.Result {
+	args := []string{"restore", from, "--data-dir", filepath.Join(s.t.TempDir(), "restored")}
+	return servertest.Run(s.t, "", append(args, flags...)...)
 }
 
 // eventually repeats an attempt until it succeeds. The pauses leave the processors to the members.
@@ -261,18 +268,19 @@ func unless(expected bool, r servertest.Result) error {
 	return fmt.Errorf("the command gives %+v", r)
 }
 
-func (s *twoSites) backUp(at *launch.Member) {
+func (s *twoSites) backUp(at *launch.Member, flags ...string) (r servertest.Result) {
 	s.t.Helper()
 	s.eventually(func() error {
-		r := s.run(at, "backup", s.backups)
+		r = s.run(at, append([]string{"backup", s.backups}, flags...)...)
 		return unless(r.Code == 0, r)
 	})
+	return r
 }
 
 // mustRestoreRecovered checks that a restore takes a state of the recovered history. Only that has such revisions.
-func (s *twoSites) mustRestoreRecovered(from string) {
+func (s *twoSites) mustRestoreRecovered(from string, flags ...string) {
 	s.t.Helper()
-	r := s.restore(from)
+	r := s.restore(from, flags...)
 	var revision int64
 	if said := regexp.MustCompile(`Restoring revision (\d+)`).FindStringSubmatch(r.Stderr); said != nil {
 		revision, _ = strconv.ParseInt(said[1], 10, 64)

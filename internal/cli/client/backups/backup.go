@@ -218,9 +218,10 @@ func takeBackup(ctx context.Context, c *connect.Connector, cmd *cobra.Command, p
 	if o.keep > 0 && file.BackupID&command.BackupTag != command.BackupBegun {
 		cmdline.Warn(cmd, "the member runs an older release, so --keep tells clusters apart only by their ids. All clusters with default settings share one.")
 	}
-	removed, pruneErr := o.prune(ctx, cmd, dir, path, func(chain backup.Chain) bool {
+	removed, pruneErr := o.prune(ctx, cmd, dir, path, file.Header, func(chain backup.Chain) bool {
 		last := lastHeader(chain)
-		return last.BackupID != 0 && (last.Cluster != file.Cluster || slices.Contains(r.first.Foreign, last.BackupID))
+		return last.Supersedes(file.Header) ||
+			last.BackupID != 0 && (last.Cluster != file.Cluster || slices.Contains(r.first.Foreign, last.BackupID))
 	})
 	result := output.Object{"name": file.Name, "full": file.IsFull(), "reason": reason, "encrypted": file.Encrypted,
 		"since": file.Since, "revision": file.Revision, "size": file.Size, "seconds": took.Seconds(),
@@ -251,27 +252,47 @@ func confirm(ctx context.Context, c *connect.Connector, client *clientv3.Client,
 // lastHeader returns the header of a chain's last usable file, or else of its first. It is zero if that cannot be read.
 func lastHeader(chain backup.Chain) backup.Header { return chain[max(len(chain.Usable())-1, 0)].Header }
 
-// prune removes old backups as --keep says. It leaves the chains of other clusters, for which foreign is true, and names them.
+// describeForeign says why the backup written does not belong to the chain before it, and what to do.
+func describeForeign(chain backup.Chain, written backup.Header) string {
+	const shared = "That is expected after a restore. Otherwise check --endpoints, and give each cluster its own " +
+		"directory: restore takes the last backup of any cluster."
+	switch name, last := chain[0].Name, lastHeader(chain); {
+	case last.Supersedes(written):
+		return name + " has this cluster's id, but far higher revisions. " +
+			"If \"holdfast recover\" ran at another site, stop the members that this run has backed up: " +
+			"their writes are lost. --keep leaves that backup, and restore makes you choose while it is there."
+	case written.Supersedes(last):
+		return name + " has the history from before a recovery or a restore of this cluster. " +
+			"Now restore takes the new backup."
+	case last.Cluster == written.Cluster:
+		return name + " belongs to another cluster with the same id. " + shared
+	default:
+		return fmt.Sprintf("%s belongs to another cluster (%v). %s", name, last.Cluster, shared)
+	}
+}
+
+// prune removes old backups as --keep says. It leaves the chains of other clusters, for which foreign is true, and says
+// how to remove them, unless they supersede the backup written.
 func (o *backupOptions) prune(ctx context.Context, cmd *cobra.Command, dir *backup.Dir, path string,
-	foreign func(backup.Chain) bool) (removed []string, err error) {
+	written backup.Header, foreign func(backup.Chain) bool) (removed []string, err error) {
 	chains := dir.Chains()
 	if n := len(chains); n > 1 && len(chains[n-1]) == 1 && foreign(chains[n-2]) {
-		cmdline.Warn(cmd, "%s belongs to another cluster (%v). That is expected after a restore. Otherwise check --endpoints, and give each cluster its own directory: restore takes the last backup of any cluster.",
-			chains[n-2][0].Name, chains[n-2][0].Cluster)
+		cmdline.Warn(cmd, "%s", describeForeign(chains[n-2], written))
 	}
 	if o.keep == 0 {
 		return nil, nil
 	}
 	var left []string
 	for _, chain := range chains {
-		if foreign(chain) {
+		if last := lastHeader(chain); foreign(chain) && !last.Supersedes(written) {
 			for _, f := range chain {
 				left = append(left, shell.Quote(filepath.Join(path, f.Name)))
 			}
 		}
 	}
 	if len(left) > 0 {
-		cmdline.Warn(cmd, "--keep leaves the backups of another cluster, or from before a restore. When nobody needs them, remove them with: rm -- %s", strings.Join(left, " "))
+		cmdline.Warn(cmd, "--keep leaves the backups of another cluster, or from before a restore or a recovery. "+
+			"When nobody needs them, remove them with: rm -- %s", strings.Join(left, " "))
 	}
 	removed, locked, err := dir.Prune(ctx, o.keep, foreign)
 	if errors.Is(err, backup.ErrDamaged) {

@@ -344,6 +344,33 @@ func TestPick(t *testing.T) {
 	want("what can be had", one+two+three, chain, err)
 }
 
+// The site that a recovery has replaced may write the last backup. Then the operator chooses.
+func TestPickAfterRecovery(t *testing.T) {
+	const recovered = 1_000_000_010
+	file := func(cluster ident.ClusterID, revision ident.Revision) Chain {
+		return Chain{{Header: Header{Cluster: cluster, Revision: revision}}}
+	}
+	for name, chains := range map[string][]Chain{
+		"the recovered cluster is last": {file(7, 10), file(7, recovered), file(7, 20), file(7, recovered+1)},
+		"another cluster is higher":     {file(8, recovered), file(7, 20)},
+		"an older state was restored":   {file(7, recovered+5000), file(7, recovered)},
+	} {
+		if chain, err := Latest(chains); err != nil || chain[0].Revision != chains[len(chains)-1][0].Revision {
+			t.Errorf("%s: %v, %v", name, chain, err)
+		}
+	}
+	chains := []Chain{file(7, 10), file(7, recovered-1), file(7, recovered), file(7, 15), file(7, 20)}
+	_, refusal := Latest(chains)
+	for _, revision := range []ident.Revision{recovered, 20} {
+		if !strings.Contains(fmt.Sprint(refusal), fmt.Sprintf("--to-revision=%d ", revision)) {
+			t.Errorf("revision %d is not offered: %v", revision, refusal)
+		}
+		if chain, err := AtRevision(chains, revision); err != nil || chain[0].Revision != revision {
+			t.Errorf("revision %d: %v, %v", revision, chain, err)
+		}
+	}
+}
+
 // Keep deletes whole chains, the last file first (K4). Chains that cannot be restored do not count
 // as kept.
 func TestKeep(t *testing.T) {

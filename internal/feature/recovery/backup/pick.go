@@ -15,8 +15,28 @@ import (
 // ErrEmpty means that a directory has no backup that can be restored.
 var ErrEmpty = errors.New("there is no backup that could be restored")
 
+// recoveryGap is half of the least amount by which "holdfast recover" raises the revision.
+const recoveryGap = 500_000_000
+
+// Supersedes reports whether h looks like a backup of a recovered cluster, and other like one of the history that the
+// recovery has replaced. They have the same cluster id, and the old site may write later, so only the revisions tell.
+func (h *Header) Supersedes(other Header) bool {
+	return h.Cluster == other.Cluster && h.Revision-other.Revision >= recoveryGap
+}
+
+// superseding returns the file with the highest revision among those that supersede a backup, if there is one.
+func superseding(chains []Chain, backup Header) (best File, found bool) {
+	for _, f := range slices.Concat(chains...) {
+		if f.Supersedes(backup) && f.Revision >= best.Revision {
+			best, found = f, true
+		}
+	}
+	return best, found
+}
+
 // Latest returns the chain that ends with the last file. If that file is unusable, Latest does not return an older
 // state. The error says how to restore one. A chain is a full backup with the incremental ones that continue it.
+// If an earlier file supersedes the last, the error says how to restore either.
 func Latest(chains []Chain) (Chain, error) {
 	if len(chains) == 0 {
 		return nil, ErrEmpty
@@ -24,6 +44,15 @@ func Latest(chains []Chain) (Chain, error) {
 	chain := chains[len(chains)-1]
 	usable := chain.Usable()
 	if len(usable) == len(chain) {
+		last := chain[len(chain)-1]
+		if recovered, found := superseding(chains, last.Header); found {
+			return nil, fmt.Errorf("there are two histories of cluster %v, and the last backup has far lower "+
+				"revisions than an earlier one. It may come from the site that \"holdfast recover\" has replaced. "+
+				"Choose one:\n  --to-revision=%d for the recovered cluster (%s of %s)\n"+
+				"  --to-revision=%d for the last backup (%s of %s)", last.Cluster,
+				recovered.Revision, recovered.Name, timetext.Point(recovered.Time),
+				last.Revision, last.Name, timetext.Point(last.Time))
+		}
 		return chain, nil
 	}
 	bad := chain[len(usable)]
