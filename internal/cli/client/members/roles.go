@@ -21,6 +21,7 @@ import (
 	"holdfast/internal/cli/connect"
 	"holdfast/internal/cli/output"
 	"holdfast/internal/cli/terminal"
+	"holdfast/internal/feature/diagnose/doctor"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/shell"
 	"holdfast/internal/lib/throttle"
@@ -88,10 +89,15 @@ func (r *roleChange) run(ctx context.Context) ([]*holdfastpb.Member, error) {
 			if steps, err = r.nextSteps(members); err != nil || len(steps) == 0 {
 				return members, err
 			}
+			if !begun {
+				if err := r.checkRoom(ctx, client, steps); err != nil {
+					return nil, err
+				}
+			}
 			begun = true
 			err = r.change(ctx, client, members, steps)
 		}
-		awaited := awaitedFor(err)
+		awaited := awaitedFor(err, namesIn(steps, members))
 		switch {
 		case err == nil:
 		case !begun || awaited == "":
@@ -107,11 +113,50 @@ func (r *roleChange) run(ctx context.Context) ([]*holdfastpb.Member, error) {
 	}
 }
 
-// awaitedFor returns what must happen so that a step no longer fails with err, or "" if waiting does not help.
-func awaitedFor(err error) string {
+// reportTimeout is how long a member waits for the reports of silent members.
+const reportTimeout = 3 * time.Second
+
+// checkRoom refuses to promote a member that has no room, because the cluster would then refuse writes. Without an
+// overview it refuses nothing: the change itself then shows whether the cluster answers.
+func (r *roleChange) checkRoom(ctx context.Context, client *clientv3.Client, steps []*holdfastpb.Step) error {
+	if steps[0].Operation != holdfastpb.Operation_MAKE_VOTER {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, r.connector.Timeout+reportTimeout)
+	defer cancel()
+	overview, _ := holdfastpb.NewOverviewClient(client.ActiveConnection()).Get(ctx, &holdfastpb.OverviewRequest{})
+	for _, report := range overview.GetMembers() {
+		if why := doctor.ObstacleToVote(report); why != "" && hasStep(steps, report.GetMember()) {
+			return &cmdline.Error{Code: cmdline.ExitFailed,
+				Err:  fmt.Errorf("%s cannot become a voter, because %s", roleName(report.Member), why),
+				Hint: "Nothing was changed. Give it room, and run the command again."}
+		}
+	}
+	return nil
+}
+
+func hasStep(steps []*holdfastpb.Step, m *holdfastpb.Member) bool {
+	return slices.ContainsFunc(steps, func(s *holdfastpb.Step) bool { return s.Id == m.GetId() })
+}
+
+// namesIn lists the members that steps change.
+func namesIn(steps []*holdfastpb.Step, members []*holdfastpb.Member) string {
+	var names []string
+	for _, m := range members {
+		if hasStep(steps, m) {
+			names = append(names, roleName(m))
+		}
+	}
+	slices.Sort(names)
+	return strings.Join(names, ", ")
+}
+
+// awaitedFor returns what must happen so that the steps for the named members no longer fail with err, or "" if waiting
+// does not help.
+func awaitedFor(err error, names string) string {
 	switch code := status.Code(err); {
 	case errors.Is(err, rpctypes.ErrMemberLearnerNotReady):
-		return "until the new voters run and keep up with the leader"
+		return "until each new voter (" + names + ") runs and keeps up with the leader, as \"holdfast status\" shows"
 	case errors.Is(err, rpctypes.ErrUnhealthy), errors.Is(err, rpctypes.ErrMemberNotEnoughStarted):
 		return "until a majority of the remaining voters has been connected for 5 s"
 	case errors.Is(err, rpctypes.ErrMemberNotLearner), errors.Is(err, rpctypes.ErrMemberNotFound):
@@ -171,18 +216,11 @@ func (r *roleChange) change(
 	if err != nil {
 		return rpctypes.Error(err)
 	}
-	var names []string
-	for _, m := range members {
-		if slices.ContainsFunc(steps, func(s *holdfastpb.Step) bool { return s.Id == m.Id }) {
-			names = append(names, roleName(m))
-		}
-	}
 	role := "observer"
 	if steps[0].Operation == holdfastpb.Operation_MAKE_VOTER {
 		role = "voter"
 	}
-	slices.Sort(names)
-	r.say(fmt.Sprintf("Gave the role %s to %s.", role, strings.Join(names, ", ")))
+	r.say(fmt.Sprintf("Gave the role %s to %s.", role, namesIn(steps, members)))
 	return nil
 }
 
@@ -246,5 +284,5 @@ func printRoles(cmd *cobra.Command, members []*holdfastpb.Member) error {
 	if output.WantsJSON(cmd) {
 		return output.ResultIfJSON(cmd, output.Object{"members": objects})
 	}
-	return terminal.PrintTextTable(cmd, []string{"Name", "Role", "ID", "Peer URLs"}, rows)
+	return terminal.PrintTextTable(cmd, []string{"Name", "Role", "ID", "Peer addrs"}, rows)
 }

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/dustin/go-humanize/english"
+
 	"holdfast/internal/cluster/survey"
 	"holdfast/internal/lib/shell"
 )
@@ -98,7 +100,12 @@ func (f *facts) checkQuorum(r *findingList) {
 	}
 	voters, missing := f.votes()
 	if answering, quorum := voters-len(missing), voters/2+1; !survey.IsMajority(answering, voters) && !f.hasQuorum() && voters > 0 {
-		f.addNoQuorum(r, "no-quorum", "answering", fmt.Sprint(answering), "voters", fmt.Sprint(voters), "quorum", fmt.Sprint(quorum))
+		count := fmt.Sprint(answering)
+		if answering > 0 {
+			count = "Only " + count
+		}
+		needed := english.Plural(quorum, "is", "are")
+		f.addNoQuorum(r, "no-quorum", "answering", count, "voters", fmt.Sprint(voters), "quorum", needed)
 	}
 }
 

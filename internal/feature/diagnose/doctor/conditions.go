@@ -19,7 +19,8 @@ var clusterConditions = []Condition{
 	{"address-taken", Error,
 		"The member {name} has the new address {new}, but the cluster still lists the silent member {holder} there.",
 		adviceAddressTaken},
-	{"no-quorum", Error, "Only {answering} of {voters} voting members answer, and {quorum} are needed: nothing can be written, and only serializable reads are answered.",
+	{"no-quorum", Error, "{answering} of {voters} voting members answer, and {quorum} needed: " +
+		"nothing can be written, and only serializable reads are answered.",
 		adviceNoQuorum + adviceGrowAgain},
 	{"cluster-mismatch", Error, "The endpoints belong to different clusters: {clusters}.",
 		"Give the endpoints of one cluster only. If they should be one cluster, the member that differs was started with another member list or token, or from a restore. Find out which has the right data. Stop the other, move its data directory away, and let it join again."},

@@ -126,6 +126,15 @@ func (d *directoryCheck) checkStart(dir *datadir.Dir) {
 		d.addError(err)
 		return
 	}
+	if facts.ReplacedBy.Last() != 0 { // what the start does depends on --peers, which the directory does not record
+		d.add("directory-replaced", "path", d.path)
+		return
+	}
+	if plan, err := dir.RecoveryPlan(); err != nil {
+		d.addError(err)
+	} else if plan.ID != 0 {
+		d.add("recovery-planned", "path", d.path, "revision", fmt.Sprint(plan.From))
+	}
 	s := survey.Settings{URLs: facts.Refusal.URLs, Peers: facts.Witnesses, Force: facts.Refusal.URLs != nil}
 	if v := survey.Decide(facts, s, nil); v.Action == survey.Refuse {
 		d.add("start-refused", "path", d.path, "cause", v.Why)

@@ -241,6 +241,27 @@ func TestDirectories(t *testing.T) {
 		}
 		only(t, diagnose(t, dir), "directory-disowned", "The cluster refuses the data directory "+dir+": member b has met another directory.")
 	})
+	t.Run("recovery", func(t *testing.T) {
+		plan := datadir.RecoveryPlan{ID: 1, From: 5, To: 1_000_000_005, Voters: []string{"http://a:2380"}}
+		for id, record := range map[string]func(*datadir.Dir) error{
+			"recovery-planned": func(d *datadir.Dir) error { return d.SetRecoveryPlan(plan) },
+			"directory-replaced": func(d *datadir.Dir) error {
+				return d.SetReplacedBy(ident.Lineage{Recoveries: []uint64{1}})
+			},
+		} {
+			dir := copied(t, whole)
+			d, err := datadir.Open(vfs.Default, dir, datadir.Options{})
+			if err != nil {
+				t.Fatal(err)
+			}
+			if err := errors.Join(record(d), d.Close()); err != nil {
+				t.Fatal(err)
+			}
+			if found := diagnose(t, dir); len(found) != 1 || found[0].ID != id {
+				t.Errorf("want %s, got %v", id, found)
+			}
+		}
+	})
 	t.Run("refused", func(t *testing.T) {
 		dir := copied(t, whole)
 		d, err := datadir.Open(vfs.Default, dir, datadir.Options{})

@@ -20,7 +20,8 @@ var peerListConditions = []Condition{
 	{"peer-not-joined", Warning, "{url} is in the peer list, but is not a member.",
 		"Start the member there, or take it out of the list. If it runs, its log and its /readyz say what it waits for."},
 	{"removed-files", Warning, "{path} has the files of a member that the cluster has removed.",
-		"Delete the folder when you know that the cluster has everything. After a mistaken --force-new-cluster it may be the only copy of some writes."},
+		"Delete the folder when you know that the cluster has everything. After \"holdfast recover\" or a mistaken " +
+			"--force-new-cluster, such folders may be the only copy of the lost writes."},
 }
 
 // checkPeerLists compares the lists of the members with each other and with the membership.

@@ -158,6 +158,9 @@ func (f *facts) addNoQuorum(r *findingList, id string, pairs ...string) {
 	}
 	if archived := best.archiveAhead(); archived > 0 {
 		advice = adviceNewerArchive + instead
+		if f.canRecover(best) && f.hasObservers() {
+			advice = adviceRecoverBehindArchive
+		}
 		pairs = append(pairs, "archived", fmt.Sprint(archived), "name", f.nameAt(best), "revision", fmt.Sprint(best.status.Header.Revision))
 	} else if best != nil && f.overview.GetArchive() {
 		highest += best.describeArchiveComparison()

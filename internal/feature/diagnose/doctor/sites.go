@@ -12,6 +12,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"holdfast/internal/cluster/health"
+	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/shell"
 )
 
@@ -26,10 +27,23 @@ const (
 		"\"holdfast recover\" there, and start it. The others rejoin. Writes that it lacks are lost."
 	adviceRecoverInstead = "If the restore fails, put the old data of the best survivor back. With its settings, run " +
 		"\"holdfast recover --discard-newer\" there, and start it. {highest}"
+	// adviceRecoverBehindArchive is for two sites, where a restore leaves the old site able to serve for good.
+	adviceRecoverBehindArchive = adviceBringBack +
+		"Only if they are lost for good, make sure that they stay down, and take one of the next two steps. " +
+		"The archive reaches revision {archived}, but {name}, the best survivor that answers, " +
+		"is at revision {revision}.\n" +
+		"Stop only that survivor. As its user and with its settings, run \"holdfast recover --discard-newer\" there, " +
+		"and start it. The others rejoin, and so does the old site when it returns. The cluster loses the " +
+		"acknowledged writes after revision {revision}, which stay in the archive. {highest}\n" +
+		"Or, if the cluster must have those writes, use the archive. A restore does not stop the old site, so empty " +
+		"its members before they start again. It also leaves the observers as observers, until you change their " +
+		"roles. Stop all survivors, move their data directories away and keep them. Restore one member, with " +
+		"--encryption-key if it has one. Start it, then let the others join empty: " +
+		"\"holdfast restore ARCHIVE --data-dir=DIRECTORY\"."
 	adviceOnlyObservers = "Only observers answer. If they are merely cut off, the voters still serve. "
 
-	adviceStopOneRecovery = "keep the side whose writes matter more. Stop the members of the other side, move their " +
-		"data away and keep it, and start them again. They join empty."
+	adviceStopOneRecovery = "keep the side whose writes matter more. Stop every member of the other side, observers " +
+		"too. Move the data of each away and keep it, and start them again. They join empty."
 	// A recovered member reports only that another cluster answers, and not which history that has.
 	adviceForeignAfterRecovery = "This cluster was recovered. If the other side is the old site, stop its members " +
 		"now, because what they acknowledge is lost. Start them when both sides reach each other, and they rejoin.\n" +
@@ -47,6 +61,15 @@ var siteConditions = []Condition{
 	{"two-recoveries", Error,
 		"The cluster was recovered twice, and clients may write to both: {one} and {other} have different histories.",
 		"Neither side stops by itself, so " + adviceStopOneRecovery + " Then check again: \"holdfast status\"."},
+	{"recovery-planned", Warning,
+		"The next start with {path} recovers the cluster from revision {revision}. " +
+			"The other members then discard their data.",
+		"Start the member only if the lost members stay down. Otherwise withdraw the plan, as the member's user and " +
+			"with its settings: \"holdfast recover --cancel\"."},
+	{"directory-replaced", Warning, "A recovery at another member has replaced the history in {path}.",
+		"Start the member with --peers. It keeps its files in removed/, and rejoins by itself. Without a peer list, " +
+			"move the directory away, and add the member to the recovered cluster. Only if all recovered members are " +
+			"gone for good, remove the file REPLACED from the directories of the others."},
 	{"one-copy", Warning, "After the recovery, only {name} has the data.",
 		"Start the other members of the peer list; they copy it by themselves. If there are none, take a backup now."},
 	{"observer-silent", Warning, "The observer {name} does not answer: {cause}." + votersUnaffected,
@@ -81,9 +104,29 @@ func (f *facts) observes(id uint64) bool {
 	})
 }
 
+// hasObservers reports whether any member is an observer.
+func (f *facts) hasObservers() bool {
+	return slices.ContainsFunc(f.members, func(m *pb.Member) bool { return f.observes(m.ID) })
+}
+
 // withoutObservers returns the members that vote, or are meant to.
 func (f *facts) withoutObservers(members []*endpointState) []*endpointState {
 	return slices.DeleteFunc(slices.Clone(members), func(m *endpointState) bool { return f.observes(m.id) })
+}
+
+// ObstacleToVote says why a member could store no more data as a voter, or is empty. An observer ignores its quota,
+// so nothing else shows that before its promotion. A member without a report has no known obstacle.
+func ObstacleToVote(r *holdfastpb.MemberReport) string {
+	m := &endpointState{metrics: parseMetrics(r.GetMetrics())}
+	live, quota := m.metrics.value("holdfast_live_bytes"), m.metrics.value("etcd_server_quota_backend_bytes")
+	switch {
+	case quota > 0 && live >= quota:
+		return fmt.Sprintf("it has %s of live data, and its --quota-backend-bytes allows %s",
+			shell.Size(int64(live)), shell.Size(int64(quota)))
+	case m.fault() == health.DiskFull:
+		return "its disk is full"
+	}
+	return ""
 }
 
 // observerLag returns for how long an observer has not had all that the leader has.

@@ -141,6 +141,8 @@ func TestAdviceToRecover(t *testing.T) {
 		"following":      {func(s sites) { s.FollowState = "following" }, "--force-new-cluster", "holdfast recover"},
 		"a newer archive": {func(s sites) { s.report(3, archiveAheadGauge+" 9") },
 			`"holdfast recover --discard-newer"`, "--force-new-cluster"},
+		"the limits of a restore": {func(s sites) { s.report(3, archiveAheadGauge+" 9") },
+			"A restore does not stop the old site", "If the restore fails"},
 	} {
 		s := newSites()
 		s.lose(1, 2)
@@ -152,6 +154,23 @@ func TestAdviceToRecover(t *testing.T) {
 		steps := fmt.Sprint(v.Steps)
 		if v.Health != Unavailable || !strings.Contains(steps, x.has) || strings.Contains(steps, x.hasNot) {
 			t.Errorf("%s: want %q and not %q, got %+v", name, x.has, x.hasNot, v)
+		}
+	}
+}
+
+func TestObstacleToVote(t *testing.T) {
+	t.Parallel()
+	for metrics, lacks := range map[string]bool{
+		"": false,
+		"holdfast_live_bytes 20\netcd_server_quota_backend_bytes 10":      true,
+		"holdfast_live_bytes 20\netcd_server_quota_backend_bytes 30":      false,
+		"holdfast_live_bytes 20\netcd_server_quota_backend_bytes -1":      false,
+		fmt.Sprintf("holdfast_health_fault{fault=%q} 1", health.DiskFull): true,
+	} {
+		s := newSites()
+		s.report(3, metrics)
+		if got := ObstacleToVote(s.Members[3]); (got != "") != lacks {
+			t.Errorf("with %q: %q", metrics, got)
 		}
 	}
 }

@@ -2,6 +2,7 @@ package record
 
 import (
 	"cmp"
+	"fmt"
 	"maps"
 	"math"
 	"slices"
@@ -145,17 +146,23 @@ func markLostLinks(events []*recorded, absences map[string][]absence) {
 func describeOutage(start int64, absences []absence, silent int) *recorded {
 	e := &recorded{Time: start, Until: forever, Kind: string(event.Outage), Subject: "outage"}
 	var causes []string
+	unexplained := 0
 	for _, a := range absences {
 		e.Until = min(e.Until, a.until)
 		switch {
 		case a.cutOff():
 			e.Member = cmp.Or(e.Member, a.cause.Member)
 		case a.cause == nil:
-			causes = append(causes, "a member was down")
+			unexplained++
 		default: // an error may name clients or keys, and has its own line
 			what, _, _ := strings.Cut(a.cause.Text, ": ")
 			causes = append(causes, what)
 		}
+	}
+	if unexplained == 1 {
+		causes = append(causes, "a member was down")
+	} else if unexplained > 1 {
+		causes = append(causes, fmt.Sprint(unexplained, " members were down"))
 	}
 	if e.Member == "" { // all were down
 		e.Member = absences[0].cause.Member

@@ -84,3 +84,12 @@ func TestIncidentIsOneLine(t *testing.T) {
 		}
 	}
 }
+
+// Members that join after a recovery have no record of why they were absent.
+func TestOutageCountsMembersWithoutCause(t *testing.T) {
+	crash := &recorded{Member: "m1", Kind: string(event.Crashed), Text: "m1 crashed"}
+	absences := []absence{{until: 9000, cause: crash}, {until: 9000}, {until: 9000}}
+	if got := describeOutage(0, absences, 0).Cause; got != "m1 crashed, and 2 members were down" {
+		t.Errorf("the cause is %q", got)
+	}
+}

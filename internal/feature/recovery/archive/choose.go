@@ -256,8 +256,14 @@ func CheckAlone(all []Summary, own string, now time.Time) error {
 	for _, s := range all {
 		predecessor := s.End.Before(all[i].Began) && slices.ContainsFunc(related, func(r Summary) bool { return r.Timeline.Folder == s.Timeline.Folder })
 		if s.Timeline.Folder != own && !predecessor && s.Alive(now) {
-			return fmt.Errorf("another cluster writes to the same location, in the folder %s (%v); give each cluster its own --archive. This cluster's folder is %s",
-				s.Timeline.Folder, s, own)
+			advice := "give each cluster its own --archive"
+			apart := max(s.Last-all[i].Last, all[i].Last-s.Last)
+			if s.Cluster != 0 && s.Cluster == all[i].Cluster && apart >= DefaultRevisionBump/2 {
+				advice = "after \"holdfast recover\", the one with the lower revisions is the old site. Stop it, and " +
+					"this failure ends within minutes. Otherwise " + advice
+			}
+			return fmt.Errorf("another cluster writes to the same location, in the folder %s (%v); %s. "+
+				"This cluster's folder is %s", s.Timeline.Folder, s, advice, own)
 		}
 	}
 	return nil
