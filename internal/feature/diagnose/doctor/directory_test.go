@@ -260,6 +260,7 @@ func TestDirectories(t *testing.T) {
 			if found := diagnose(t, dir); len(found) != 1 || found[0].ID != id {
 				t.Errorf("want %s, got %v", id, found)
 			}
+			provoked.Store(id, true)
 		}
 	})
 	t.Run("refused", func(t *testing.T) {

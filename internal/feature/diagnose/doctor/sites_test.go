@@ -112,6 +112,9 @@ func TestFindingsOfObservers(t *testing.T) {
 			got.Verdict.Sentence != "All 3 voting members are up." {
 			t.Errorf("%s: want the warnings %q, got %+v", name, x.want, got)
 		}
+		for id := range strings.FieldsSeq(x.want) {
+			provoked.Store(id, true)
+		}
 	}
 }
 
@@ -189,6 +192,7 @@ func TestOneCopy(t *testing.T) {
 			t.Errorf("the second member has applied %d entries: %+v", applied, got)
 		}
 	}
+	provoked.Store("one-copy", true)
 }
 
 // A client that reaches two histories is told so, even if they have had no contact.
@@ -209,6 +213,7 @@ func TestTwoHistories(t *testing.T) {
 		if v := summarize(f).Verdict; v.Finding != want || v.Health != Degraded || !strings.Contains(v.Sentence, "m4") {
 			t.Errorf("want %s, got %+v", want, v)
 		}
+		provoked.Store(want, true)
 	}
 	s := newSites().recoverAt(3)
 	s.report(0, `holdfast_peer_foreign{To="http://m1.example:2380"} 1`)
