@@ -15,8 +15,6 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	"github.com/dustin/go-humanize"
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"holdfast/internal/daemon"
 	"holdfast/internal/daemon/wiring"
@@ -339,47 +337,6 @@ func testNoRoomToReclaim(t *testing.T) {
 	_, err = m.client.Put(within(t), "more", notSmall)
 	m.check(err)
 	m.checkValues()
-}
-
-// A deletion that would fill the disk is refused, alone and in a transaction. Its advice frees the disk.
-func TestDeletionThatDoesNotFit(t *testing.T) { membertest.Virtual(t, testDeletionThatDoesNotFit) }
-
-func testDeletionThatDoesNotFit(t *testing.T) {
-	m, source := startTight(t), rand.NewChaCha8([32]byte{})
-	const parts, keysInPart = 24, 100
-	for part := range parts {
-		var puts []clientv3.Op
-		for range keysInPart {
-			noise := make([]byte, 500)
-			_, _ = source.Read(noise)
-			puts = append(puts, clientv3.OpPut(fmt.Sprintf("d%02d%s", part, noise), ""))
-		}
-		r, err := m.client.Txn(within(t)).Then(puts...).Commit()
-		m.check(err)
-		m.revision = r.Header.Revision
-	}
-	m.startOn(m.disk) // flushes the store
-	before := m.compactWith(tightReserve * 9 / 10)
-
-	all := clientv3.OpDelete("d", clientv3.WithPrefix())
-	for _, op := range []clientv3.Op{all, clientv3.OpTxn(nil, []clientv3.Op{all}, nil)} {
-		_, err := m.client.Do(within(t), op)
-		if status.Code(err) != codes.ResourceExhausted || !strings.Contains(err.Error(), "Delete a smaller range") {
-			t.Fatalf("the deletion says %v", err)
-		}
-	}
-	for part := range parts {
-		r, err := m.client.Delete(within(t), fmt.Sprintf("d%02d", part), clientv3.WithPrefix())
-		m.check(err)
-		if r.Deleted != keysInPart {
-			t.Fatalf("part %d had %d keys", part, r.Deleted)
-		}
-		_, err = m.client.Compact(within(t), r.Header.Revision)
-		m.check(err)
-		m.check(m.defragment())
-	}
-	m.garbage = before / 2
-	m.awaitFreed(before)
 }
 
 // While a reader keeps the disk full, a defragmentation fails, and "status" names the cause.

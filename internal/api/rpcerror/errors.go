@@ -110,7 +110,7 @@ func Status(err error) error {
 		return status.Error(codes.Unavailable, err.Error())
 	case errors.Is(err, member.ErrObserver):
 		return status.Error(codes.FailedPrecondition, err.Error())
-	case errors.Is(err, mvcc.ErrAnswerTooLarge), errors.Is(err, node.ErrDeletionTooLarge):
+	case errors.Is(err, mvcc.ErrAnswerTooLarge):
 		return status.Error(codes.ResourceExhausted, err.Error())
 	}
 	if _, ok := status.FromError(err); ok {

@@ -11,8 +11,6 @@ var (
 	ErrRequestTooLarge = errors.New("request is too large")
 	// ErrNoSpace: the disk or the quota has no space for commands that grow the store. Nothing was appended.
 	ErrNoSpace = errors.New("database space exceeded")
-	// ErrDeletionTooLarge: the disk has no space for the deletion of so many keys. Nothing was appended.
-	ErrDeletionTooLarge = errors.New("too little disk space is free to delete so many keys at once")
 	// ErrCorrupt: this member's state differs from the cluster's, so it refuses reads and writes.
 	ErrCorrupt = errors.New("corrupt cluster")
 	// ErrStopped: the node is stopping or has stopped.

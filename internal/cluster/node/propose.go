@@ -54,11 +54,17 @@ func (l *loopState) hasQuorum(connected func(ident.MemberID) bool) bool {
 // not change after the call. The reply to a renewal of leases may contain machine.Undecided.
 //
 // An error of the machine is part of the reply. An error means that there is no reply. After ErrTooManyRequests,
-// ErrRequestTooLarge, ErrNoSpace, ErrDeletionTooLarge and the errors of package member the command was certainly not
-// appended. After the others its outcome is unknown: the timeouts, ErrStopped, the error of ctx, and ErrCorrupt,
-// because the member may discover a wrong state while the command is on its way.
+// ErrRequestTooLarge, ErrNoSpace and the errors of package member the command was certainly not appended. After the
+// others its outcome is unknown: the timeouts, ErrStopped, the error of ctx, and ErrCorrupt, because the member may
+// discover a wrong state while the command is on its way.
 func (n *Node) Propose(ctx context.Context, c command.Command) (machine.Reply, error) {
-	p, err := n.enqueueIfRoom(ctx, c, nil)
+	needsAllowance := n.Space.lacksSpaceFor(&c)
+	if needsAllowance {
+		if err := n.Space.allow(&c); err != nil {
+			return machine.Reply{}, err
+		}
+	}
+	p, err := n.enqueue(c, nil, needsAllowance)
 	if err != nil {
 		return machine.Reply{}, err
 	}
@@ -73,8 +79,8 @@ func (n *Node) Propose(ctx context.Context, c command.Command) (machine.Reply, e
 // ProposeAsync is Propose for a client's command whose caller does not block. It calls
 // caller.OnResult, possibly before it returns.
 func (n *Node) ProposeAsync(caller Caller, c command.Command) {
-	if n.Space.lacksSpaceFor(&c) || n.Space.mayLackRoomToDelete(&c) {
-		go n.proposeIfRoom(caller, c) // it reads the store, and the caller must not block
+	if n.Space.lacksSpaceFor(&c) {
+		go n.proposeWithinAllowance(caller, c) // it reads the store, and the caller must not block
 		return
 	}
 	if _, err := n.enqueue(c, caller, false); err != nil {
@@ -82,28 +88,16 @@ func (n *Node) ProposeAsync(caller Caller, c command.Command) {
 	}
 }
 
-// proposeIfRoom is ProposeAsync for a write for which space may be short.
-func (n *Node) proposeIfRoom(caller Caller, c command.Command) {
+// proposeWithinAllowance is ProposeAsync for a write for which there is no space.
+func (n *Node) proposeWithinAllowance(caller Caller, c command.Command) {
 	defer n.Recover("allowance")
-	if _, err := n.enqueueIfRoom(context.Background(), c, caller); err != nil {
+	err := n.Space.allow(&c)
+	if err == nil {
+		_, err = n.enqueue(c, caller, true)
+	}
+	if err != nil {
 		caller.OnResult(machine.Reply{}, err, false)
 	}
-}
-
-// enqueueIfRoom is enqueue after the checks for space that read the store.
-func (n *Node) enqueueIfRoom(ctx context.Context, c command.Command, caller Caller) (*proposal, error) {
-	if n.Space.mayLackRoomToDelete(&c) {
-		if err := n.Space.checkDeletions(ctx, c.Demand.Deletes); err != nil {
-			return nil, err
-		}
-	}
-	needsAllowance := n.Space.lacksSpaceFor(&c)
-	if needsAllowance {
-		if err := n.Space.allow(&c); err != nil {
-			return nil, err
-		}
-	}
-	return n.enqueue(c, caller, needsAllowance)
 }
 
 // askAllowance takes the writes that have left the queue because space ran out before their turn. Those that the

@@ -17,8 +17,6 @@ type Demand struct {
 	Operations int   // compares and operations, in all branches
 	Scans      bool  // its work depends on the stored data, and may be much more than its size suggests
 
-	Deletes []Interval // the ranges that it deletes, in all branches, except single keys
-
 	// Footprint is set for a write that scans, if the current keys of a few ranges decide its work.
 	Footprint *Footprint
 }
@@ -38,8 +36,7 @@ func (d *Demand) Describe(request any) bool {
 	case *DeleteRange:
 		d.Operations, d.Scans = 1, r.Interval.Shape != Point
 		if d.Scans {
-			d.Deletes = []Interval{r.Interval}
-			d.Footprint = &Footprint{Ranges: d.Deletes}
+			d.Footprint = &Footprint{Ranges: []Interval{r.Interval}}
 		}
 	case *Txn:
 		d.Growth = r.Growth()
@@ -72,8 +69,8 @@ func (d *Demand) addBranch(branch []Op) (reads int) {
 			d.Scans = d.Scans || op.Range.Interval.Shape != Point
 		case op.Put != nil:
 			d.Scans = d.Scans || op.Put.IgnoreValue
-		case op.Delete != nil && op.Delete.Interval.Shape != Point:
-			d.Scans, d.Deletes = true, append(d.Deletes, op.Delete.Interval)
+		case op.Delete != nil:
+			d.Scans = d.Scans || op.Delete.Interval.Shape != Point
 		case op.Txn != nil:
 			reads += d.addTxn(op.Txn)
 		}
