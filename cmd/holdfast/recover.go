@@ -133,6 +133,9 @@ func printProposal(out io.Writer, p *takeover.Proposal) {
 	fmt.Fprintf(out, "The last revision of %s is %d.\n", p.Voters[0], p.Plan.From)
 	list("Answered", p.Answering)
 	list("Did not answer", p.Silent)
+	if !p.HasArchive {
+		fmt.Fprintln(out, "No archive was compared, because these settings have no --archive.")
+	}
 	fmt.Fprintf(out, "\nThe cluster continues at revision %d, with %s. Watchers must list again.\n",
 		p.Plan.To, shell.Count(len(p.Voters), "voter"))
 	list("Voters", p.Voters)

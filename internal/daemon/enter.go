@@ -117,7 +117,8 @@ func (m *Member) watchForOtherClusters(ctx context.Context) {
 		if s.Listed = m.place.list != nil; s.Listed {
 			s.Peers, _ = m.place.list.URLs() // the last good list will do
 		}
-		others := survey.OtherClusters(ctx, m.surveyClient(), survey.StatusOf(m.node, m.transport.Met), s)
+		own := survey.StatusOf(m.node, m.transport.Met)
+		others := survey.OtherClusters(ctx, m.surveyClient(), own, s)
 		m.stopIfReplaced(others...)
 		urls := m.rivals.urls(m.omitsRival)
 		for _, a := range others {
@@ -125,7 +126,16 @@ func (m *Member) watchForOtherClusters(ctx context.Context) {
 		}
 		slices.Sort(urls)
 		urls = slices.Compact(urls)
-		if before, _ := m.otherClusters.Swap(urls).([]string); len(urls) > len(before) {
+		isCurrent := func(a survey.Answer) bool {
+			_, replaced := a.ReplacedIn([]survey.Answer{{Status: own}})
+			return !replaced
+		}
+		switch before, _ := m.otherClusters.Swap(urls).([]string); {
+		case len(urls) <= len(before):
+		case len(others) == len(urls) && !slices.ContainsFunc(others, isCurrent):
+			m.logger.Warn("members still run with the history that the recovery has replaced; they rejoin when they "+
+				"reach this member, and until then writes to them are lost", zap.Strings("other-cluster", urls))
+		default:
 			m.logger.Error("there are two clusters, and clients may write to both: stop the members with the wrong data directory", zap.Strings("other-cluster", urls))
 		}
 	})

@@ -1,7 +1,9 @@
 package daemon_test
 
 import (
+	"crypto/rand"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -246,4 +248,125 @@ func testRecoveryIsCompletedOnce(t *testing.T) {
 	c.Net.HealAll()
 	c.rejoin(survivor)
 	c.roles(c.main, c.second)
+}
+
+// The link returns for a moment after the plan was made, and later writes reach another copy.
+func TestNewerCopyCancelsPlan(t *testing.T) { membertest.Virtual(t, testNewerCopyCancelsPlan) }
+
+func testNewerCopyCancelsPlan(t *testing.T) {
+	c := startSites(t, 1, 2)
+	survivor, other := c.second[0], c.second[1]
+	c.cut(c.main, c.second)
+	if _, err := c.plan(survivor, takeover.Choice{}); err != nil {
+		t.Fatal(err)
+	}
+	c.Net.HealAll()
+	c.Put(c.Client(c.main...), "kept", "1")
+	c.MustRead(c.Client(other), "kept", "1")
+	c.end(c.main...)
+	wantRefusal(t, survivor.Try(), "newer data now. The log of "+other.Name)
+	c.recoverAt(other)
+	c.Start(survivor)
+	c.MustRead(c.Client(survivor), "kept", "1")
+}
+
+func TestNewerArchiveCancelsPlan(t *testing.T) { membertest.Virtual(t, testNewerArchiveCancelsPlan) }
+
+func testNewerArchiveCancelsPlan(t *testing.T) {
+	c := startSites(t, 1, 1, "--archive="+t.TempDir())
+	survivor := c.second[0]
+	time.Sleep(time.Minute) // the archive has all writes
+	c.cut(c.main, c.second)
+	if _, err := c.plan(survivor, takeover.Choice{}); err != nil {
+		t.Fatal(err)
+	}
+	c.Put(c.Client(c.main...), "archived", "1")
+	time.Sleep(time.Minute)
+	wantRefusal(t, survivor.Try(), "newer data now. The archive")
+	c.recoverAt(survivor)
+}
+
+// A survivor that has missed a change of certificates must not take the running cluster for lost.
+func TestRejectedCertificateIsNoSilence(t *testing.T) {
+	membertest.Virtual(t, testRejectedCertificateIsNoSilence)
+}
+
+func testRejectedCertificateIsNoSilence(t *testing.T) {
+	c := startSites(t, 1, 1)
+	survivor, old := c.second[0], servertest.NewAuthority(t)
+	survivor.End()
+	pair := old.Issue(servertest.Leaf{Hosts: []string{"127.0.0.1"}})
+	survivor.Config.PeerCertFile, survivor.Config.PeerKeyFile = pair.Write(t, c.dir, "old")
+	for _, trusted := range [][]byte{old.PEM, slices.Concat(old.PEM, c.authority.PEM)} { // each side rejects once
+		survivor.Config.PeerTrustedCAFile = servertest.WriteFile(t, c.dir, "old-ca.crt", trusted)
+		_, err := c.plan(survivor, takeover.Choice{})
+		wantRefusal(t, err, "The cluster may still run")
+	}
+}
+
+func TestDamagedStoreIsNotRecovered(t *testing.T) {
+	membertest.Virtual(t, testDamagedStoreIsNotRecovered)
+}
+
+func testDamagedStoreIsNotRecovered(t *testing.T) {
+	c := startSites(t, 1, 1)
+	survivor := c.second[0]
+	c.Put(c.Client(survivor), "large", strings.Repeat(rand.Text(), 4000))
+	c.end(c.Members...)
+	blobs, _ := filepath.Glob(filepath.Join(survivor.Config.DataDir, "store*", "*.blob"))
+	if len(blobs) != 1 {
+		t.Fatalf("the blob files are %v", blobs)
+	}
+	content, err := os.ReadFile(blobs[0])
+	c.must(err)
+	content[len(content)/2] ^= 1
+	c.must(os.WriteFile(blobs[0], content, 0o600))
+	if _, err := c.plan(survivor, takeover.Choice{DiscardNewer: true}); !errors.Is(err, takeover.ErrDamaged) {
+		t.Fatal(err)
+	}
+}
+
+// Voters that have lost their disks do not forget the observers' data when the link fails, or when they restart.
+func TestEmptiedVotersRememberObservers(t *testing.T) {
+	membertest.Virtual(t, testEmptiedVotersRememberObservers)
+}
+
+func testEmptiedVotersRememberObservers(t *testing.T) {
+	c := startSites(t, 1, 1)
+	voter := c.main[0]
+	c.wipe(voter)
+	c.launch(voter)
+	c.waits(voter, "there is data at")
+	c.cut(c.main, c.second)
+	c.waits(voter, "needs an answer from every listed member")
+	c.end(voter)
+	c.launch(voter)
+	c.waits(voter, "needs an answer from every listed member")
+	c.Net.HealAll()
+	c.recoverAt(c.second[0])
+	c.serve(voter)
+	c.roles(c.second, c.main)
+}
+
+// A survivor that is admitted but never catches up, as with a full disk, does not keep the cluster at one copy.
+func TestStuckSurvivorBlocksNoOther(t *testing.T) {
+	membertest.Virtual(t, testStuckSurvivorBlocksNoOther)
+}
+
+func testStuckSurvivorBlocksNoOther(t *testing.T) {
+	c := startSites(t, 1, 3)
+	survivor, stuck, healthy := c.second[0], c.second[1], c.second[2]
+	c.end(c.Members...)
+	if _, err := c.plan(survivor, takeover.Choice{Voters: []string{stuck.Name, healthy.Name}}); err != nil {
+		t.Fatal(err)
+	}
+	c.Start(survivor)
+	c.Put(c.Client(survivor), "new", "1")
+	request := fmt.Sprintf(`{"peerURL":"https://%s","machineMin":1,"machineMax":99}`, stuck.PeerAddress)
+	answer := postJoin(t, c.authority.Client(c.pair), "https://"+survivor.PeerAddress, request)
+	if !strings.HasPrefix(answer, "200 ") {
+		t.Fatal(answer)
+	}
+	c.Start(healthy)
+	c.MustRead(c.Client(healthy), "new", "1")
 }

@@ -77,6 +77,11 @@ func (k *Keeper) roll(mark string) (r member.Roll, due []member.Member, err erro
 		list.Marked = append(slices.Clip(list.Marked), mark)
 	}
 	r.List, r.Observers = list.URLs, list.Observers(n.Replica.Machine().AllMembers())
+	// A recovery leaves one copy. A survivor that cannot catch up must not keep the others from making a second one.
+	otherVoter := func(m member.Member) bool { return !m.Learner && m.ID != r.Leader }
+	if n.Lineage.Last() != 0 && !slices.ContainsFunc(r.Members, otherVoter) {
+		r.MaxLearners = max(r.MaxLearners, len(r.List))
+	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	silent, unwanted, now := k.mu.silent, k.mu.unwanted, n.Clock.Now()

@@ -58,6 +58,16 @@ type Client struct {
 	TLS  func(host string) *tls.Config // nil without certificates
 }
 
+// errDistrust accompanies the error of a peer that runs, although it tells nothing.
+var errDistrust = errors.New("all members need the same secret or CA")
+
+// isDistrust reports whether one side of a connection has rejected the other's certificate.
+func isDistrust(err error) bool {
+	_, rejects := errors.AsType[*tls.CertificateVerificationError](err)
+	alert, isNetwork := errors.AsType[*net.OpError](err)
+	return rejects || isNetwork && alert.Op == "remote error" && strings.Contains(alert.Error(), "certificate")
+}
+
 var errNoPage = errors.New("it answers 404; is it the peer URL of a Holdfast member?")
 
 // Status asks the member at a peer URL who it is (/peers) and which members it knows (/members). etcd and the releases
@@ -130,8 +140,8 @@ func (c Client) request(ctx context.Context, peerURL, path string, content []byt
 		// A member closes its connections when it ends its own survey. That is no silence: it answers the next one.
 		response, err = transport.RoundTrip(r)
 	}
-	if _, untrusted := errors.AsType[*tls.CertificateVerificationError](err); untrusted {
-		return nil, fmt.Errorf("%w; all members need the same secret or CA", err)
+	if isDistrust(err) {
+		return nil, fmt.Errorf("%w; %w", err, errDistrust)
 	} else if err != nil {
 		return nil, err
 	}

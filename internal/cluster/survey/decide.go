@@ -31,7 +31,7 @@ type Verdict struct {
 	Term   uint64 // for Serve and Found: the term of the cluster if it runs already, or 0
 
 	Record    string   // for Refuse: the cause to record (V3)
-	Witnesses []string // for Refuse: the members to record, because they know an earlier directory
+	Witnesses []string // for Refuse and Wait: the members to record, because they know an earlier directory
 	Begins    bool     // for Serve: it serves alone at its peer URL for the first time
 	Cancels   bool     // for Refuse: the plan of a recovery must be removed (V7)
 	// ReplacedBy is the lineage of a recovery that has replaced the directory's history, which must be recorded (V6).
@@ -57,8 +57,8 @@ func Decide(d Directory, s Settings, answers []Answer) (v Verdict) {
 	removed := d.Removed || slices.ContainsFunc(sameCluster, func(a Answer) bool {
 		return slices.Contains(a.Removed, d.Member) && !d.disregards(a, withData)
 	})
-	switch obstacle := d.RecoveryObstacle(s, answers); {
-	case d.Recovers && obstacle != "":
+	switch obstacle := d.planObstacle(s, answers); {
+	case obstacle != "":
 		// A supervisor would repeat the start until the others are silent for a moment. So the plan must go.
 		v = say(Refuse, "the planned recovery is canceled, and nothing was changed, because %s. "+
 			"The next start is an ordinary one", obstacle)
@@ -75,6 +75,7 @@ func Decide(d Directory, s Settings, answers []Answer) (v Verdict) {
 		}
 	case s.Listed: // an empty directory with --peers
 		v, sameCluster = enter(d, s, answers, withData), withData
+		v.Witnesses = d.observersWithData(s, v, withData)
 	default: // an empty directory with --initial-cluster
 		v, sameCluster = bootstrap(d, s, answers, withData), withData
 	}

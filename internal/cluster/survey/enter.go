@@ -21,8 +21,10 @@ func enter(d Directory, s Settings, answers, withData []Answer) Verdict {
 	isFounder := func(a Answer) bool { return !slices.Contains(s.Marked, a.From) }
 	differing := filter(answers, func(a Answer) bool { return isFounder(a) && a.Planned != planned })
 	unpledged := filter(answers, func(a Answer) bool { return isFounder(a) && a.Pledged != planned })
-	// An observer that has a replaced history shows that a cluster exists, although it counts as silent.
-	missing := filter(silent, func(a Answer) bool { return isFounder(a) || errors.Is(a.Err, errReplaced) })
+	// An observer that has a replaced history, or was seen with data, shows that a cluster exists.
+	missing := filter(silent, func(a Answer) bool {
+		return isFounder(a) || errors.Is(a.Err, errReplaced) || slices.Contains(d.Witnesses, a.From)
+	})
 	const noCluster = "all listed members are empty, but no new cluster is created: "
 	switch {
 	case len(withData) > 0 && !slices.ContainsFunc(withData, func(a Answer) bool {
@@ -50,6 +52,20 @@ func enter(d Directory, s Settings, answers, withData []Answer) Verdict {
 		return say(Wait, "not ready to create the cluster yet: %s; if that lasts, see the log there", describe(unpledged))
 	}
 	return Verdict{Action: Found}
+}
+
+// observersWithData returns the directory's witnesses with the observers that it now waits for, or nil if that adds
+// none. Without the record, emptied voters would found a cluster as soon as the link to the observers fails.
+func (d *Directory) observersWithData(s Settings, v Verdict, withData []Answer) (witnesses []string) {
+	for _, a := range from(withData, s.Marked) {
+		if v.Action == Wait && !slices.Contains(d.Witnesses, a.From) {
+			witnesses = append(witnesses, a.From)
+		}
+	}
+	if witnesses == nil {
+		return nil
+	}
+	return append(witnesses, d.Witnesses...)
 }
 
 // findLeader returns Join with the leader of the highest term among the members that have data, or else Wait with the

@@ -1,11 +1,14 @@
 package survey
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/lib/shell"
 	"holdfast/internal/storage/datadir"
 )
 
@@ -100,6 +103,45 @@ func (d *Directory) RecoveryObstacle(s Settings, answers []Answer) string {
 		return fmt.Sprintf("a quorum of the cluster answers (%s)", describe(survivors))
 	case hasMajority(withThis):
 		return fmt.Sprintf("this member makes a quorum with those that answer (%s)", describe(survivors))
+	}
+	return ""
+}
+
+// NewerCopies returns a sentence for each other member that may have entries after end, where this directory's log
+// ends.
+func (d *Directory) NewerCopies(end ident.Position, answers []Answer) (sentences []string) {
+	for _, a := range d.Survivors(answers) {
+		name := a.From
+		if itself := a.member(a.Member); itself != nil {
+			name = shell.Text(cmp.Or(itself.Name, name))
+		}
+		// This is Raft's order of logs. A longer log with an older last term has entries that were never committed.
+		order := cmp.Or(cmp.Compare(a.LastTerm, end.Term), cmp.Compare(a.LastIndex, end.Index))
+		switch {
+		case a.LastIndex == 0 && len(a.Members) > 0:
+			sentences = append(sentences, name+" runs an older release, which does not tell how far its log reaches.")
+		case order > 0:
+			sentences = append(sentences, fmt.Sprintf("The log of %s reaches entry %d, and that of this member "+
+				"entry %d. Stop %[1]s, and run \"holdfast recover\" there.", name, a.LastIndex, end.Index))
+		}
+	}
+	if running := filter(answers, func(a Answer) bool { return errors.Is(a.Err, errDistrust) }); len(running) > 0 {
+		sentences = append(sentences, fmt.Sprintf("The cluster may still run, because only a certificate was "+
+			"rejected at %s. Check the secret or the certificates of this member.", describe(running)))
+	}
+	return sentences
+}
+
+// planObstacle returns why the start must cancel the directory's plan of a recovery, or "".
+func (d *Directory) planObstacle(s Settings, answers []Answer) string {
+	if !d.Recovers {
+		return ""
+	}
+	if obstacle := d.RecoveryObstacle(s, answers); obstacle != "" || d.Newest.Index == 0 {
+		return obstacle
+	}
+	if newer := d.NewerCopies(d.Newest, answers); len(newer) > 0 {
+		return "another copy may have newer data now. " + strings.TrimSuffix(strings.Join(newer, " "), ".")
 	}
 	return ""
 }

@@ -49,7 +49,9 @@ func (s *Starter) Run(ctx context.Context, d Directory) (e Entry, err error) {
 		if e.Verdict, err = s.round(ctx, d); err != nil {
 			return e, err
 		}
-		d.ReplacedBy = e.ReplacedBy
+		if d.ReplacedBy = e.ReplacedBy; e.Witnesses != nil {
+			d.Witnesses = e.Witnesses
+		}
 		switch e.Action {
 		case Serve, Found:
 			e.Founders = d.Pledge

@@ -16,7 +16,7 @@
 //	V7  A recovery does not begin while a quorum or another recovery answers. Two that have begun stop nobody.
 //	H1  An empty directory never takes over the id of a member that has run.
 //	H2  A list founds a cluster only after every listed member has answered that it is empty and has the same list.
-//	    Those that are marked as observers found nothing, and need not answer.
+//	    Those that are marked as observers found nothing, and need not answer unless they were seen with data.
 //
 // Founding by a list has two rounds. A member that finds all others empty pledges: it records the list in its directory.
 // When all have pledged, they create their members. So a pledge proves that a directory is older than the cluster and has
@@ -154,12 +154,13 @@ type Directory struct {
 	Restored bool            // a restore has made it
 	Removed  bool            // an earlier round of this start has learned that the member was removed
 
-	Recovers   bool          // it has the plan of a recovery, which has not begun
-	ReplacedBy ident.Lineage // of the recovery that is known to have replaced its history
+	Recovers   bool           // it has the plan of a recovery, which has not begun
+	Newest     ident.Position // the end of its log, if that plan holds only while no other copy has more
+	ReplacedBy ident.Lineage  // of the recovery that is known to have replaced its history
 
 	Refusal   datadir.Refusal
 	Pledge    []string
-	Witnesses []string // the peer URLs of members that have refused this empty directory
+	Witnesses []string // the peer URLs of members that have shown this empty directory that a cluster exists
 	SetAside  []string // folders with the data of earlier members
 }
 

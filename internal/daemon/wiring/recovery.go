@@ -2,6 +2,7 @@ package wiring
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 
@@ -10,6 +11,7 @@ import (
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/cluster/survey"
 	"holdfast/internal/feature/recovery/archiver"
+	"holdfast/internal/feature/recovery/takeover"
 	"holdfast/internal/lib/event"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/machine"
@@ -34,14 +36,24 @@ func (m *Member) checkRecoveryPlan() error {
 	case !m.recoveryWaits():
 		return nil
 	case m.log.Last() != m.marks.Recovery.Last: // a release that does not know the plan has ignored it
-		canceled := errors.New("the planned recovery is canceled, and nothing was changed, because the member " +
-			"has run since it was planned. The next start is an ordinary one")
-		return errors.Join(canceled, m.dir.EndRecoveryPlan())
+		return m.cancelRecovery("the member has run since it was planned.")
 	case m.o.Peers == nil:
 		return errors.New("this start completes \"holdfast recover\", which needs the member's --peers or " +
 			"--peers-file; \"holdfast recover --cancel\" withdraws the plan")
+	case m.config.Archive != "" && !m.marks.Recovery.DiscardsNewer: // the survey asks the other members
+		archived, err := m.archivedRevision(context.Background())
+		if newer := takeover.NewerArchive(m.config.Archive, archived, err, m.marks.Recovery.From); newer != "" {
+			return m.cancelRecovery("another copy may have newer data now. " + newer)
+		}
 	}
 	return nil
+}
+
+// cancelRecovery removes the plan, and returns the error that ends the start.
+func (m *Member) cancelRecovery(why string) error {
+	canceled := fmt.Errorf("the planned recovery is canceled, and nothing was changed, because %s "+
+		"The next start is an ordinary one", why)
+	return errors.Join(canceled, m.dir.EndRecoveryPlan())
 }
 
 // completeRecovery carries out the plan, if there is one. The survey has found no obstacle.

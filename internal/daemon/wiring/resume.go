@@ -91,6 +91,9 @@ func (m *Member) resume() (b Bootstrap, err error) {
 		return b, err
 	}
 	d.Restored, d.Recovers = m.marks.Restored, m.recoveryWaits()
+	if plan := m.marks.Recovery; !plan.DiscardsNewer {
+		d.Newest = plan.Last
+	}
 	return m.o.Resume(m.dir, d)
 }
 

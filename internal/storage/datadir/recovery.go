@@ -9,7 +9,7 @@ import (
 )
 
 // RECOVERED and REPLACED have two lines, "recoveries" and "origins". Each has a Go string literal with hexadecimal
-// numbers between spaces. RECOVERING has a line "plan" with five such numbers, and lines "voter" with a peer URL each.
+// numbers between spaces. RECOVERING has a line "plan" with six such numbers, and lines "voter" with a peer URL each.
 const (
 	recoveredName   = "RECOVERED"
 	recoveredMagic  = "holdfast recoveries that have made this history"
@@ -27,6 +27,9 @@ type RecoveryPlan struct {
 	Last     ident.Position // the end of the log for which the plan was made
 	From, To ident.Revision // the revision there, and the one at which the recovered cluster begins
 	Voters   []string       // the peer URLs of the confirmed survivors
+
+	// DiscardsNewer says that the operator has accepted the loss of what only other copies have.
+	DiscardsNewer bool
 }
 
 // Lineage returns the recoveries that have made the history of this directory.
@@ -74,19 +77,23 @@ func (d *Dir) RecoveryPlan() (RecoveryPlan, error) {
 		return RecoveryPlan{}, err
 	}
 	if len(items) > 1 {
-		if n, valid := parseNumbers(items[0]); valid && len(n) == 5 && n[0] != 0 {
+		if n, valid := parseNumbers(items[0]); valid && len(n) == 6 && n[0] != 0 {
 			last := ident.Position{Index: ident.Index(n[1]), Term: ident.Term(n[2])}
-			return RecoveryPlan{n[0], last, ident.Revision(n[3]), ident.Revision(n[4]), items[1:]}, nil
+			return RecoveryPlan{n[0], last, ident.Revision(n[3]), ident.Revision(n[4]), items[1:], n[5] == 1}, nil
 		}
 	}
 	return RecoveryPlan{}, &Corruption{d.join(recoveringName), lineOffset(seal(recoveringMagic), 2),
-		"there must be a line with five numbers, and a voter"}
+		"there must be a line with six numbers, and a voter"}
 }
 
 // SetRecoveryPlan records a plan durably.
 func (d *Dir) SetRecoveryPlan(p RecoveryPlan) error {
 	d.mustBeWritable()
-	numbers := formatNumbers(p.ID, uint64(p.Last.Index), uint64(p.Last.Term), uint64(p.From), uint64(p.To))
+	var discards uint64
+	if p.DiscardsNewer {
+		discards = 1
+	}
+	numbers := formatNumbers(p.ID, uint64(p.Last.Index), uint64(p.Last.Term), uint64(p.From), uint64(p.To), discards)
 	items := append([]string{numbers}, p.Voters...)
 	return d.writeSealed(recoveringName, encodeList(recoveringMagic, items, "plan", "voter"))
 }

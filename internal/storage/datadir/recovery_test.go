@@ -21,7 +21,7 @@ func TestRecoveryFiles(t *testing.T) {
 	defer d.Close()
 	own := ident.Lineage{}.Then(0xa1, []uint64{1, 1 << 63})
 	later := own.Then(0xb2, nil)
-	plan := RecoveryPlan{0xb2, ident.Position{Index: 70, Term: 3}, 12, 1_000_000_012, []string{"https://b:2380"}}
+	plan := RecoveryPlan{0xb2, ident.Position{Index: 70, Term: 3}, 12, 1_000_000_012, []string{"https://b:2380"}, true}
 	if err := errors.Join(d.SetLineage(own), d.SetReplacedBy(later), d.SetRecoveryPlan(plan)); err != nil {
 		t.Fatal(err)
 	}

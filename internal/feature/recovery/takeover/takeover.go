@@ -5,6 +5,7 @@
 //
 //	K1  There is no plan while a quorum or another recovery answers (survey.V7). No option changes that.
 //	K2  There is no plan without Choice.DiscardNewer if another copy has more, or cannot tell whether it has.
+//	    The start checks that again.
 //	K3  The recovered revision is far above that of the member and that of the archive.
 //
 // Use: wiring.Stopped.Examine collects the Facts, Decide makes a Proposal of them, and the next start completes its
@@ -60,6 +61,8 @@ type Proposal struct {
 	Voters, Observers, Unlisted, Answering, Silent []string
 	// Newer has a sentence for each copy that has more than this member, or may have.
 	Newer []string
+	// HasArchive says that the settings have an archive to compare.
+	HasArchive bool
 	// RaisesVersion says that members of releases up to 0.5.0 cannot rejoin.
 	RaisesVersion bool
 }
@@ -67,6 +70,8 @@ type Proposal struct {
 // Refusals.
 var (
 	ErrQuarantined = errors.New("the store of this member is in quarantine: recover from another survivor, " +
+		"or restore the archive or a backup")
+	ErrDamaged = errors.New("the store of this member is damaged: recover from another survivor, " +
 		"or restore the archive or a backup")
 	ErrNewer = errors.New("another copy may have newer data")
 )
@@ -111,8 +116,13 @@ func Decide(f Facts, c Choice) (p Proposal, err error) {
 	from := f.Applied.Revision
 	p.Plan.Last, p.Plan.From, p.Plan.To = f.Last, from, from+ident.Revision(archive.BumpAbove(from, f.Archived))
 	p.RaisesVersion = f.Applied.MachineVersion < machine.RolesVersion
-	if p.Newer = f.newer(survivors); len(p.Newer) > 0 && !c.DiscardNewer {
-		return p, fmt.Errorf("%w:\n  %s\nUse that copy instead, or accept its loss with --discard-newer",
+	p.Plan.DiscardsNewer, p.HasArchive = c.DiscardNewer, f.Archive != ""
+	p.Newer = d.NewerCopies(f.Last, f.Answers)
+	if sentence := NewerArchive(f.Archive, f.Archived, f.ArchiveErr, from); sentence != "" {
+		p.Newer = append(p.Newer, sentence)
+	}
+	if len(p.Newer) > 0 && !c.DiscardNewer {
+		return p, fmt.Errorf("%w:\n  %s\nTo go on from this member, accept the loss with --discard-newer",
 			ErrNewer, strings.Join(p.Newer, "\n  "))
 	}
 	return p, nil
@@ -140,31 +150,16 @@ func (f *Facts) refusal(own member.Member) error {
 	return nil
 }
 
-// newer returns a sentence for each copy that may have entries that this member lacks (K2).
-func (f *Facts) newer(survivors []survey.Answer) (sentences []string) {
-	for _, a := range survivors {
-		name := a.From
-		if i := slices.IndexFunc(a.Members, func(m survey.Member) bool { return m.ID == a.Member }); i >= 0 {
-			name = shell.Text(cmp.Or(a.Members[i].Name, name))
-		}
-		// This is Raft's order of logs. A longer log with an older last term has entries that were never committed.
-		order := cmp.Or(cmp.Compare(a.LastTerm, f.Last.Term), cmp.Compare(a.LastIndex, f.Last.Index))
-		switch {
-		case a.LastIndex == 0 && len(a.Members) > 0:
-			sentences = append(sentences, name+" runs an older release, which does not tell how far its log reaches.")
-		case order > 0:
-			sentences = append(sentences, fmt.Sprintf("The log of %s reaches entry %d, and that of this member "+
-				"entry %d. Stop %[1]s, and run \"holdfast recover\" there.", name, a.LastIndex, f.Last.Index))
-		}
-	}
+// NewerArchive returns a sentence if the archive may have revisions that the member lacks (K2), or "".
+func NewerArchive(location string, archived ident.Revision, err error, own ident.Revision) string {
 	switch {
-	case f.ArchiveErr != nil:
-		sentences = append(sentences, fmt.Sprintf("The archive %s cannot be compared: %v.", f.Archive, f.ArchiveErr))
-	case f.Archived > f.Applied.Revision:
-		sentences = append(sentences, fmt.Sprintf("The archive %s reaches revision %d, and this member revision %d. "+
-			"\"holdfast restore\" makes a new cluster of it.", f.Archive, f.Archived, f.Applied.Revision))
+	case err != nil:
+		return fmt.Sprintf("The archive %s cannot be compared: %v. Make it readable for this member.", location, err)
+	case archived > own:
+		return fmt.Sprintf("The archive %s reaches revision %d, and this member revision %d. \"holdfast restore\" "+
+			"makes a new cluster of it, which does not stop the old members if they return.", location, archived, own)
 	}
-	return sentences
+	return ""
 }
 
 // checkNames returns an error unless each text names exactly one member.
