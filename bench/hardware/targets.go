@@ -74,25 +74,36 @@ func (t trial) onSites(ctx context.Context, observers int, archives bool, use fu
 }
 
 // besideObservers compares the writes of voters without observers, and beside observers that prepare has changed. Like
-// a pair, it fails only if a second run in the opposite order has the same finding (W4).
+// a pair, it fails only if a second run has the same finding (W4).
+//
+// The two clusters run at the same time. Real observers have their own machines, but these take processor time from
+// the voters. So they must take it from the voters of both clusters. The speed of the machine is then the same too.
 func besideObservers(prepare func(context.Context, *launch.Cluster) error) target {
-	once := func(ctx context.Context, t trial, title string, order ...int) ([]string, error) {
-		outcomes := map[int]map[string]outcome{}
-		for _, observers := range order {
-			var err error
-			if outcomes[observers], err = t.writeAtVoters(ctx, observers, prepare); err != nil {
-				return nil, err
-			}
-		}
-		fmt.Fprintf(t.out, "\n%-36s %10s %10s\n", title, "observers", "none")
-		return judgeObservers(t.out, outcomes[siteSize], outcomes[0]), nil
+	once := func(ctx context.Context, t trial, title string) (findings []string, err error) {
+		ctx, cancel := context.WithTimeout(ctx, t.length+setupTimeout)
+		defer cancel()
+		err = t.onSites(ctx, 0, false, func(plain *launch.Cluster) error {
+			return t.onSites(ctx, siteSize, false, func(observed *launch.Cluster) error {
+				if err := prepare(ctx, observed); err != nil {
+					return err
+				}
+				outcomes, err := t.writeAtVoters(ctx, observed, plain)
+				if err != nil {
+					return err
+				}
+				fmt.Fprintf(t.out, "\n%-36s %10s %10s\n", title, "observers", "none")
+				findings = judgeObservers(t.out, outcomes[0], outcomes[1])
+				return errors.Join(checkRunning(observed), checkRunning(plain))
+			})
+		})
+		return findings, err
 	}
 	return func(ctx context.Context, t trial) ([]string, error) {
-		first, err := once(ctx, t, t.name, siteSize, 0)
-		if len(first) == 0 {
+		first, err := once(ctx, t, t.name)
+		if len(first) == 0 || err != nil {
 			return nil, err
 		}
-		second, err := once(ctx, t, t.name+", again", 0, siteSize)
+		second, err := once(ctx, t, t.name+", again")
 		return slices.DeleteFunc(second, func(finding string) bool { return !slices.Contains(first, finding) }), err
 	}
 }
@@ -100,26 +111,20 @@ func besideObservers(prepare func(context.Context, *launch.Cluster) error) targe
 // voterWrites are the kinds of requests of writeAtVoters, by the position of their member.
 var voterWrites = []string{"put at the leader", "put at a follower"}
 
-// writeAtVoters writes 40 small values a second at the leader, and as many at a follower.
-func (t trial) writeAtVoters(
-	ctx context.Context, observers int, prepare func(context.Context, *launch.Cluster) error,
-) (map[string]outcome, error) {
-	ctx, cancel := context.WithTimeout(ctx, t.length+setupTimeout)
-	defer cancel()
-	l := &load{length: t.length, outcomes: map[string]outcome{}}
-	return l.outcomes, t.onSites(ctx, observers, false, func(c *launch.Cluster) error {
+// writeAtVoters writes 40 small values a second at the leader of each cluster, and as many at a follower.
+func (t trial) writeAtVoters(ctx context.Context, clusters ...*launch.Cluster) ([]map[string]outcome, error) {
+	var outcomes []map[string]outcome
+	var flows []flow
+	for _, c := range clusters {
+		l := &load{length: t.length, outcomes: map[string]outcome{}}
 		defer l.close()
 		for _, m := range c.Members {
 			l.members = append(l.members, configAt(c, m))
 		}
 		clients, err := l.connectAll(ctx, len(voterWrites))
-		if err == nil && observers > 0 {
-			err = prepare(ctx, c)
-		}
 		if err != nil {
-			return err
+			return nil, err
 		}
-		var flows []flow
 		for i, kind := range voterWrites {
 			flows = append(flows, flow{25 * time.Millisecond, func(n int) {
 				l.request(ctx, kind, func(ctx context.Context) error {
@@ -127,9 +132,10 @@ func (t trial) writeAtVoters(
 				})
 			}})
 		}
-		l.pace(ctx, flows...)
-		return errors.Join(ctx.Err(), checkRunning(c))
-	})
+		outcomes = append(outcomes, l.outcomes)
+	}
+	(&load{length: t.length}).pace(ctx, flows...)
+	return outcomes, ctx.Err()
 }
 
 // judgeObservers prints the median latencies with and without observers, and returns the findings.
