@@ -59,11 +59,13 @@ func (p *Peers) setPeers(members []member.Member) {
 	for _, m := range members {
 		if m.Removed {
 			removed = append(removed, m.ID)
-		} else if urls := p.mu.redirected[m.ID]; urls != nil {
-			list = append(list, transport.Peer{ID: m.ID, URLs: urls})
-		} else {
-			list = append(list, transport.Peer{ID: m.ID, URLs: slices.Clone(m.PeerURLs)})
+			continue
 		}
+		urls := p.mu.redirected[m.ID]
+		if urls == nil {
+			urls = slices.Clone(m.PeerURLs)
+		}
+		list = append(list, transport.Peer{ID: m.ID, URLs: urls, Observer: m.Observer})
 	}
 	p.node.Transport.SetPeers(list, removed)
 }

@@ -119,7 +119,7 @@ func (m *member) peer(urls ...string) Peer {
 	if len(urls) == 0 {
 		urls = []string{m.url}
 	}
-	return Peer{m.id, urls}
+	return Peer{ID: m.id, URLs: urls}
 }
 
 // acquaint calls SetPeers on all members with all members.

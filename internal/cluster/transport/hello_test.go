@@ -48,8 +48,8 @@ func TestRefusals(t *testing.T) {
 	other := start(t, 2, func(c *Config, _ *member) { c.Identity.Cluster = 0xee })
 	third := start(t, 3)
 	other.SetPeers([]Peer{a.peer()}, nil)
-	third.SetPeers([]Peer{{7, []string{a.url}}}, nil)
-	a.SetPeers([]Peer{{3, []string{a.url}}}, nil)
+	third.SetPeers([]Peer{{ID: 7, URLs: []string{a.url}}}, nil)
+	a.SetPeers([]Peer{{ID: 3, URLs: []string{a.url}}}, nil)
 	for _, c := range []struct {
 		m    *member
 		kind error

@@ -149,7 +149,7 @@ func TestHostileAnswers(t *testing.T) {
 		}
 	}()
 	a := start(t, 1)
-	a.SetPeers([]Peer{{2, []string{"http://" + l.Addr().String()}}}, nil)
+	a.SetPeers([]Peer{{ID: 2, URLs: []string{"http://" + l.Addr().String()}}}, nil)
 	for range 3 * len(says) {
 		<-ended
 	}

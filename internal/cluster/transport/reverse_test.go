@@ -140,7 +140,7 @@ func TestReverseConnsAreRequested(t *testing.T) {
 		t.Errorf("%v, %v", w.status, err)
 	}
 	ends(t, "nobody wants it", conn)
-	a.SetPeers([]Peer{{2, []string{silent(t)}}}, nil)
+	a.SetPeers([]Peer{{ID: 2, URLs: []string{silent(t)}}}, nil)
 	old := knock(t, a)
 	h.class, h.reverse = ClassUrgent, false
 	if w, err := handshake(old, h); err != nil || w.status != statusAccepted {

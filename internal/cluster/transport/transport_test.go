@@ -166,7 +166,7 @@ func TestUnsentIsExact(t *testing.T) {
 // After a partial write, exactly the messages in complete frames count as sent (P4).
 func TestUnsentAtEveryByte(t *testing.T) {
 	a := start(t, 1)
-	a.SetPeers([]Peer{{2, []string{"http://127.0.0.1:1"}}}, nil)
+	a.SetPeers([]Peer{{ID: 2, URLs: []string{"http://127.0.0.1:1"}}}, nil)
 	l := a.Transport.peer(2).data
 	a.Transport.peer(2).cancel() // stops its own goroutines
 	eventually(t, "it is away", func() bool { return a.Transport.ctx.Err() == nil && l.p.ctx.Err() != nil })
@@ -203,7 +203,7 @@ func testPeerThatNeverReads(t *testing.T) {
 		l.DeadAfter = time.Minute
 	})), start(t, 3)
 	deaf := newDeaf(t, 2)
-	a.SetPeers([]Peer{{2, []string{deaf}}, c.peer()}, nil)
+	a.SetPeers([]Peer{{ID: 2, URLs: []string{deaf}}, c.peer()}, nil)
 	c.SetPeers([]Peer{a.peer()}, nil)
 	eventually(t, "the other is there", func() bool { _, ok := a.Active(3); return ok })
 	data := make([]byte, 64*kib)
@@ -267,7 +267,7 @@ func TestHeartbeatsPassData(t *testing.T) {
 // The messages of one Send leave in one write (P3).
 func TestOneWrite(t *testing.T) {
 	a := start(t, 1)
-	a.SetPeers([]Peer{{2, []string{"http://127.0.0.1:1"}}}, nil)
+	a.SetPeers([]Peer{{ID: 2, URLs: []string{"http://127.0.0.1:1"}}}, nil)
 	l := newMessageLink(a.Transport.peer(2), ClassData, 64*mib)
 	push := func(count, size int) {
 		for i := range count {
@@ -398,7 +398,7 @@ func TestCloseUnderLoad(t *testing.T) { memnet.Virtual(t, testCloseUnderLoad) }
 func testCloseUnderLoad(t *testing.T) {
 	a, b := start(t, 1), start(t, 2)
 	deaf := newDeaf(t, 3)
-	a.SetPeers([]Peer{b.peer(), {3, []string{deaf}}}, nil)
+	a.SetPeers([]Peer{b.peer(), {ID: 3, URLs: []string{deaf}}}, nil)
 	b.SetPeers([]Peer{a.peer()}, nil)
 	for i := range uint64(200) {
 		a.Send([]Message{appendOf(1, 2, i+1, make([]byte, 100*kib)), appendOf(1, 3, i+1, make([]byte, 100*kib))})

@@ -50,7 +50,7 @@ func TestSnapshotComesBackTwice(t *testing.T) {
 		m.Transport = New(Config{Identity: ident.Identity{Cluster: testCluster, Member: 2}, Limits: limits, Registerer: prometheus.NewRegistry()})
 		defer m.Close()
 		m.SetHandler(m)
-		m.SetPeers([]Peer{{1, []string{"http://127.0.0.1:1"}}}, nil)
+		m.SetPeers([]Peer{{ID: 1, URLs: []string{"http://127.0.0.1:1"}}}, nil)
 		call := func() net.Conn {
 			here, there := net.Pipe()
 			go m.answerHello(there, hello{min: protocolMin, max: protocolMax, class: ClassSnapshot, cluster: testCluster, from: 1, to: 2})
