@@ -145,7 +145,7 @@ func summarize(f *facts) *Summary {
 		s.Facts = append(s.Facts, Fact{"Recovered", recoveries})
 	}
 	if marks := f.describeMarks(f.responding()); marks != "" {
-		s.Facts = append(s.Facts, Fact{"Outdated marks", marks})
+		s.Facts = append(s.Facts, Fact{"Old marks", marks})
 	}
 	if pinned := describePinned(members); pinned != "" {
 		s.Facts = append(s.Facts, Fact{"Pinned space", pinned})
