@@ -95,7 +95,7 @@ func findLeader(s Settings, withData, silent []Answer) Verdict {
 		why += "a majority answers, so wait for its election; if that lasts, see their logs, and upgrade them if they run a release without --peers"
 	default:
 		why += "a majority must be running with its data; " +
-			"only if it is lost for good, run \"holdfast recover\" on a survivor"
+			"only if it is lost for good, run \"holdfast recover\" on a survivor, or start one with --force-new-cluster"
 	}
 	if len(silent) > 0 {
 		why += "; no answer from: " + describe(silent)
