@@ -16,7 +16,8 @@ func TestObserver(t *testing.T) {
 	w := open(t)
 	w.visit(list[0].Endpoint())
 	w.until("setInterval(() => document.dispatchEvent(new Event('visibilitychange')), 1000)") // so that it asks often
-	const showsLag = `/observer\s+\d+ \([\d.]+ s\)/.test(document.body.innerText)`
+	// The page Cluster has the version between the role and the lag.
+	const showsLag = `/observer\s+(\S+\s+)?\d+ \([\d.]+ s\)/.test(document.body.innerText)`
 	w.sees("All 2 voting members are up.")
 	w.until(showsLag)
 	w.press("Cluster")
