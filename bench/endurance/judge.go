@@ -12,9 +12,9 @@ import (
 )
 
 const (
-	// The bound is twice the most that was retained within boundWindow, plus boundAllowance.
-	boundWindow    = 5 * time.Minute
-	boundAllowance = 256 << 20
+	// The bound is twice the most that was retained within boundWindow, plus boundSlack.
+	boundWindow = 5 * time.Minute
+	boundSlack  = 256 << 20
 	// Caches and live data grow in the first third of a run. A shorter run than this has no steady part after that.
 	shortestTrend = 15 * time.Minute
 	// tolerance is the factor by which equal runs differ.
@@ -61,7 +61,7 @@ func (r *enduranceRun) bound(i int) int64 {
 		}
 		retained = max(retained, earlier.retained)
 	}
-	return 2*retained + boundAllowance
+	return 2*retained + boundSlack
 }
 
 // peak returns the largest value of a figure among the readings, and its position.

@@ -124,5 +124,5 @@ func (n *Node) MayPin() int64 {
 	if n.SpareDiskBytes() < 0 {
 		return 0
 	}
-	return int64(calmShare * float64(n.current.Load().space.Load().allowance()))
+	return int64(calmShare * float64(n.current.Load().space.Load().garbageLimit()))
 }

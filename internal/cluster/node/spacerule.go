@@ -7,10 +7,10 @@ import (
 	"holdfast/internal/state/mvcc"
 )
 
-// The store must stay below twice its retained data plus a fixed slack. So garbage has an allowance: the retained data
+// The store must stay below twice its retained data plus a fixed slack. So garbage has a limit: the retained data
 // plus the slack. One rule decides how hard the member works for that:
 //
-//	The more of its allowance the garbage takes, the shorter are all pauses of the work that frees it.
+//	The more of its limit the garbage takes, the shorter are all pauses of the work that frees it.
 //
 // The rule does not look at the load. Load causes pauses, and garbage shortens them until there are none.
 // docs/dev/design/0019 has the reasons, and the row space of bench measures the result.
@@ -18,11 +18,11 @@ import (
 const (
 	// slackLevels is the slack, in units of store.Options.LevelBytes. That is 256 MiB, or less on a small disk.
 	slackLevels = 4
-	// Pauses begin to shrink when garbage takes calmShare of the allowance, and are gone at urgentShare. The rest is
+	// Pauses begin to shrink when garbage takes calmShare of the limit, and are gone at urgentShare. The rest is
 	// for the copies that merges make, and for what is written until they end.
 	calmShare   = 0.2
 	urgentShare = 0.35
-	// retainedMemory is the time in which the allowance follows two thirds of a fall in retained data. A compaction
+	// retainedMemory is the time in which the limit follows two thirds of a fall in retained data. A compaction
 	// makes much garbage at once, but takes no more disk space than before. That is no reason to delay writes.
 	retainedMemory = time.Minute
 	// pinnedPatience is how long space must be pinned to be reported. Each read and merge pins files for a moment.
@@ -50,8 +50,8 @@ func (r *spaceReading) follow(last *spaceReading) {
 	}
 }
 
-// allowance returns how many bytes the store may take beyond its retained data.
-func (r *spaceReading) allowance() int64 { return r.recent + r.slack }
+// garbageLimit returns how many bytes the store may take beyond its retained data.
+func (r *spaceReading) garbageLimit() int64 { return r.recent + r.slack }
 
 // urgency returns the fraction of their pauses that sweeps, merges and file removals skip, from 0 to 1.
 func (r *spaceReading) urgency() float64 {
@@ -61,7 +61,7 @@ func (r *spaceReading) urgency() float64 {
 	// Both numbers are upper limits. Garbage ignores compression and Pebble's own merges. Files include pinned space
 	// and other records than versions, which no work would free.
 	excess := min(r.Garbage, r.Files-r.recent)
-	share := float64(excess) / float64(max(r.allowance(), 1))
+	share := float64(excess) / float64(max(r.garbageLimit(), 1))
 	return min(max((share-calmShare)/(urgentShare-calmShare), 0), 1)
 }
 

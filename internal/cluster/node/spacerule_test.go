@@ -8,7 +8,7 @@ import (
 	"holdfast/internal/state/mvcc"
 )
 
-// The urgency follows the part of its allowance that garbage takes, and nothing else.
+// The urgency follows the part of its limit that garbage takes, and nothing else.
 func TestUrgency(t *testing.T) {
 	for _, c := range []struct {
 		name           string
@@ -17,8 +17,8 @@ func TestUrgency(t *testing.T) {
 		want           float64
 	}{
 		{"little garbage", 850, 50, false, 0},
-		{"a quarter of the allowance", 1050, 250, false, 0.33},
-		{"half of the allowance", 1300, 500, false, 1},
+		{"a quarter of the limit", 1050, 250, false, 0.33},
+		{"half of the limit", 1300, 500, false, 1},
 		{"garbage that compresses well", 500, 900, false, 0},
 		{"space that no work would free", 2000, 0, false, 0},
 		{"a disk that is short of space", 850, 50, true, 1},

@@ -127,7 +127,7 @@ func (c *cluster) checkRestore(want state, source string, flags ...string) {
 // checkCompactionDuringScrub fills the store before the next daily scrub, and empties it during that scrub. The store
 // must return to the bound of docs/operations/sizing.md (A5).
 func (c *cluster) checkCompactionDuringScrub() {
-	const allowance, bulk, valueBytes = 256 << 20, 300 << 20, 1 << 20
+	const slack, bulk, valueBytes = 256 << 20, 300 << 20, 1 << 20
 	const storeBytes, scrubbedBytes = "etcd_mvcc_db_total_size_in_bytes", "holdfast_scrub_bytes_total"
 	metric := func(name string) float64 { return c.metrics(c.endpoints[0])[name] }
 	retained, scrubbed := metric("etcd_mvcc_db_total_size_in_use_in_bytes"), metric(scrubbedBytes)
@@ -146,7 +146,7 @@ func (c *cluster) checkCompactionDuringScrub() {
 	_, err = c.root.Compact(c.soon(), deleted.Header.Revision)
 	c.must(err)
 	time.Sleep(5 * time.Minute) // the bound looks back so far
-	if size := metric(storeBytes); size > 2*retained+allowance {
+	if size := metric(storeBytes); size > 2*retained+slack {
 		c.t.Errorf("five minutes after a compaction during a scrub, the store has %.0f bytes for %.0f", size, retained)
 	}
 }
