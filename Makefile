@@ -48,6 +48,9 @@ release-check: ## every long suite at its smallest size, as root; a second run r
 
 bench: ## Holdfast and etcd side by side
 
+performance: ## write the tables of docs/performance.md from the last runs of hardware and bench
+	@go run -C bench ./performance
+
 coverage: ## the statement coverage of the product over test and integration, with that of its processes
 	@scripts/coverage.sh
 

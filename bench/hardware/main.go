@@ -10,6 +10,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -21,6 +22,7 @@ import (
 	"syscall"
 	"time"
 
+	"holdfast/bench/record"
 	"holdfast/internal/testkit/hardware"
 	"holdfast/internal/testkit/launch"
 )
@@ -70,11 +72,13 @@ func run() (passed bool, err error) {
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
+	method := fmt.Sprintf("make hardware HARDWARE_SECONDS=%g", lengthFlag.Seconds())
+	records := record.Begin(method, cmp.Or(*buildFlag, os.Getenv("HOLDFAST_BINARY")), servers[etcd].Binary)
 	passed = compareAll(ctx, os.Stdout, pairs, func(p pair) ([]string, error) {
 		if p.target != nil {
 			return p.target(ctx, trial{p, servers[build], dir, *lengthFlag, os.Stdout})
 		}
-		return compare(os.Stdout, p, func(p pair, r role) (result, error) {
+		return compareAndRecord(os.Stdout, p, records, func(p pair, r role) (result, error) {
 			return measure(ctx, p, servers[r], dir, *lengthFlag)
 		})
 	})

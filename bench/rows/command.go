@@ -61,6 +61,7 @@ import (
 	"holdfast/bench/chart"
 	"holdfast/bench/floor"
 	"holdfast/bench/kubeload"
+	"holdfast/bench/record"
 	"holdfast/bench/systems"
 )
 
@@ -99,6 +100,8 @@ type settings struct {
 	shape   shape
 	chart   string
 	given   []string // names of the flags on the command line
+	method  string
+	records *record.Run // or nil
 }
 
 func parse(args []string) (settings, error) {
@@ -136,6 +139,7 @@ func parse(args []string) (settings, error) {
 		return s, err
 	}
 	flags.Visit(func(f *flag.Flag) { s.given = append(s.given, f.Name) })
+	s.method = methodOf(flags)
 	if flags.NArg() > 0 {
 		return s, fmt.Errorf("there are no arguments besides flags, but %q was given", flags.Args())
 	}
@@ -202,6 +206,7 @@ func Run(args []string) error {
 	if err != nil {
 		return err
 	}
+	s.records = beginRecord(s, compared[1])
 	report, err := measure(ctx, s, dir, compared, chosen)
 	if err != nil {
 		if report != nil && len(report.order) > 0 {
@@ -331,6 +336,9 @@ func measure(ctx context.Context, s settings, dir string, compared []systems.Sys
 				}
 				r.add(row.name, system, figures)
 			}
+		}
+		if err := r.save(s.records, row.name); err != nil {
+			return r, err
 		}
 	}
 	return r, nil
