@@ -147,7 +147,7 @@ func runMember(ctx context.Context, c config.Config, socketMode fs.FileMode, log
 	return endBySignal(logger)
 }
 
-// logRemovalAsEtcd writes etcd's line for a removed member, for which start scripts wait: see docs/compat.md.
+// logRemovalAsEtcd writes etcd's line for a removed member, for which start scripts wait: see docs/dev/differences.md.
 func logRemovalAsEtcd(c *config.Config, logger *zap.Logger) {
 	if c.AsEtcd() {
 		logger.Warn("the member has been permanently removed from the cluster")

@@ -58,7 +58,7 @@ func (p *Peers) Refused(id ident.MemberID, why error) {
 	}
 	p.node.Logger.Warn("another member rejects this member's connections", zap.Stringer("member", id), zap.Error(why))
 	if errors.Is(why, transport.ErrWrongCluster) && p.node.Settings.AsEtcd() {
-		// Start scripts wait for this line of etcd: see docs/compat.md.
+		// Start scripts wait for this line of etcd: see docs/dev/differences.md.
 		p.node.Logger.Warn("request sent was ignored by remote peer due to cluster ID mismatch",
 			zap.Stringer("remote-peer-id", id), zap.String("error", "cluster ID mismatch"))
 	}
