@@ -66,7 +66,7 @@ func (r *activityRecorder) record(ctx context.Context, m *method, c *finishedCal
 	if c.err != nil {
 		r.errors[m.activityKind].Add(1)
 	}
-	if m.asksAll || strings.HasPrefix(m.service, "v3") {
+	if m.AsksAll || strings.HasPrefix(m.service, "v3") {
 		return
 	}
 	r.times[m.activityKind].Observe(took)

@@ -280,7 +280,7 @@ func TestAdvisoryCVE_2026_33413_MethodsWithoutCheck(t *testing.T) {
 	})
 	s := New(w.node, Options{})
 	for _, m := range s.methods {
-		if m.policy == access.Denied {
+		if m.Policy == access.Denied {
 			t.Errorf("%s has no policy", m.full)
 		}
 		if requests[m.full] == nil {
@@ -303,8 +303,9 @@ func TestAdvisoryCVE_2026_33413_MethodsWithoutCheck(t *testing.T) {
 		"/holdfast.v1.Browse/Busiest":         access.AnyUser, "/holdfast.v1.Browse/Figures": access.AnyUser, "/holdfast.v1.Browse/Queues": access.AnyUser, "/holdfast.v1.Browse/Leases": access.AnyUser,
 	}
 	for _, m := range s.methods {
-		if want, is := open[m.full]; (m.policy == access.Public || m.policy == access.Anybody || m.policy == access.AnyUser) != is || is && m.policy != want {
-			t.Errorf("%s has policy %d, want %d", m.full, m.policy, want)
+		isOpen := m.Policy == access.Public || m.Policy == access.Anybody || m.Policy == access.AnyUser
+		if want, is := open[m.full]; isOpen != is || is && m.Policy != want {
+			t.Errorf("%s has policy %d, want %d", m.full, m.Policy, want)
 		}
 	}
 	revision := w.node.machine.State().Revision
@@ -317,16 +318,17 @@ func TestAdvisoryCVE_2026_33413_MethodsWithoutCheck(t *testing.T) {
 		if code == codes.Unimplemented || m.name == "GetWithoutQuorum" {
 			continue
 		}
-		if m.policy == access.Public || m.policy == access.Anybody {
+		if m.Policy == access.Public || m.Policy == access.Anybody {
 			w.allowed(m.full+" of nobody", err)
 		} else if text != "etcdserver: user name is empty" {
 			t.Errorf("%s of nobody answers %v", m.full, err)
 		}
 		err = w.call(metadata.AppendToOutgoingContext(timeout(t), "token", "nonsense"), m)
-		if code, text := status.Code(err), status.Convert(err).Message(); m.policy != access.Public && text != "etcdserver: invalid auth token" {
+		code, text = status.Code(err), status.Convert(err).Message()
+		if m.Policy != access.Public && text != "etcdserver: invalid auth token" {
 			t.Errorf("%s with a wrong token answers %v: %v", m.full, code, err)
 		}
-		if m.policy == access.Public || m.policy == access.Anybody || m.policy == access.AnyUser {
+		if m.Policy == access.Public || m.Policy == access.Anybody || m.Policy == access.AnyUser {
 			w.allowed(m.full+" of a user without rights", w.call(w.as("bob"), m))
 			continue
 		}

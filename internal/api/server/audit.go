@@ -66,14 +66,14 @@ func isDenial(err error) bool {
 }
 
 // auditRefusal writes a refused request to the audit trail: any that was denied for its caller's identity or rights,
-// and a change or login (m.audited) that was rejected for what it asks. request is the encoded request, and decoded its
+// and a change or login (m.Audited) that was rejected for what it asks. request is the encoded request, and decoded its
 // message; at least one of them is nil.
 func (s *Server) auditRefusal(ctx context.Context, m *method, err error, request []byte, decoded any) {
 	if err == nil || !s.o.Audit.ChangelogEnabled() {
 		return
 	}
 	if !isDenial(err) {
-		if !m.audited || !isRejection(status.Code(err)) {
+		if !m.Audited || !isRejection(status.Code(err)) {
 			return
 		}
 		if m.name == "Txn" && request != nil {

@@ -33,19 +33,19 @@ type browseServer struct {
 func registerBrowse(s *Server) {
 	slots := listener.NewLimiter("searches and counts of keys", "wait for some to finish, or cancel them", maxBrowses)
 	s.browser = &browseServer{s: s, slots: slots}
-	s.register(&holdfastpb.Browse_ServiceDesc, s.browser, rules{
-		"Level":   {policy: access.AnyUser, learner: true, state: true, about: "the request for a level of the key tree"},
-		"Search":  {policy: access.AnyUser, learner: true, state: true, about: "the search"},
-		"Largest": {policy: access.AnyUser, learner: true, state: true, about: "the request for the largest keys"},
-		"Busiest": {policy: access.AnyUser, learner: true, state: true, asksAll: true,
-			about: "the request for the busiest keys"},
-		"Load": {policy: access.AnyUser, learner: true, state: true, asksAll: true,
-			about: "the request for the load"},
-		"Events":  {policy: access.Admin, learner: true, asksAll: true, about: "the request for events"},
-		"Queues":  {policy: access.AnyUser, state: true, about: "the request for locks and elections"},
-		"Leases":  {policy: access.AnyUser, state: true, about: "the request for leases"},
-		"Figures": {policy: access.AnyUser, learner: true, about: "the request for statistics"},
-		"Can":     {policy: access.ByRequest, state: true, about: "the question"},
+	s.register(&holdfastpb.Browse_ServiceDesc, s.browser, Rules{
+		"Level":   {Policy: access.AnyUser, Learner: true, State: true, About: "the request for a level of the key tree"},
+		"Search":  {Policy: access.AnyUser, Learner: true, State: true, About: "the search"},
+		"Largest": {Policy: access.AnyUser, Learner: true, State: true, About: "the request for the largest keys"},
+		"Busiest": {Policy: access.AnyUser, Learner: true, State: true, AsksAll: true,
+			About: "the request for the busiest keys"},
+		"Load": {Policy: access.AnyUser, Learner: true, State: true, AsksAll: true,
+			About: "the request for the load"},
+		"Events":  {Policy: access.Admin, Learner: true, AsksAll: true, About: "the request for events"},
+		"Queues":  {Policy: access.AnyUser, State: true, About: "the request for locks and elections"},
+		"Leases":  {Policy: access.AnyUser, State: true, About: "the request for leases"},
+		"Figures": {Policy: access.AnyUser, Learner: true, About: "the request for statistics"},
+		"Can":     {Policy: access.ByRequest, State: true, About: "the question"},
 	})
 }
 

@@ -31,7 +31,7 @@ import (
 
 // method is one RPC of a registered service.
 type method struct {
-	rule
+	Rule
 	// One of these is set. It is the handler with all checks, and ignores its first argument.
 	serveUnary  grpc.MethodHandler
 	serveStream grpc.StreamHandler
@@ -45,7 +45,6 @@ type method struct {
 	counts       counters
 	activityKind activity.Kind // the kind of its requests
 	requestTimes requestTimes
-	operation    string              // its text in operations, if any
 	times        prometheus.Observer // durations of its calls; nil without --metrics=extensive
 }
 
@@ -56,7 +55,7 @@ func (s *Server) endCall(ctx context.Context, m *method, start time.Time, err er
 	if m.times != nil {
 		m.times.Observe(time.Since(start).Seconds())
 	}
-	if m.operation != "" && err == nil {
+	if m.Operation != "" && err == nil {
 		s.reportOperation(ctx, m, decoded)
 	}
 	if decoded != nil && err == nil {
@@ -256,10 +255,10 @@ func (c *servedStream) RecvMsg(m any) (err error) {
 // whether the caller may call the method. It waits only to confirm a denial.
 func (s *Server) admit(ctx context.Context, m *method, versions *clientVersions) error {
 	state := s.node.Status()
-	if state.Learner && !m.learner {
+	if state.Learner && !m.Learner {
 		return rpctypes.ErrGRPCNotSupportedForLearner
 	}
-	if m.state && s.refusesData() {
+	if m.State && s.refusesData() {
 		return rpctypes.ErrGRPCCorrupt
 	}
 	version := "unknown"
@@ -273,7 +272,7 @@ func (s *Server) admit(ctx context.Context, m *method, versions *clientVersions)
 	if state.Leader == 0 && wantsLeader(ctx) && !s.waitsForElection(ctx, m) {
 		return rpctypes.ErrGRPCNoLeader
 	}
-	return s.Access.CheckPolicy(ctx, m.policy, m.freshness)
+	return s.Access.CheckPolicy(ctx, m.Policy, m.freshness)
 }
 
 // handlePanic stops the member after a handler panicked with p. No request is answered from state that

@@ -27,7 +27,7 @@ import (
 // sampleCall offers a finished call to the record.
 func (s *Server) sampleCall(ctx context.Context, m *method, c *finishedCall, took time.Duration) {
 	s.countFailure(ctx, m, c)
-	if m.waits || m.asksAll {
+	if m.waits || m.AsksAll {
 		took = 0 // waiting for a lock or for other members is no load
 	}
 	bytes := int64(len(c.request)) + int64(c.bytes)

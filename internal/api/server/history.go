@@ -30,10 +30,10 @@ type historyServer struct {
 // registerHistory adds the service to s.
 func registerHistory(s *Server) {
 	slots := newBudgetLimiter(s.node.KV(), "reads of past keys", transferBytes, minTransfers)
-	s.register(&holdfastpb.History_ServiceDesc, &historyServer{s: s, slots: slots}, rules{
-		"Versions": {policy: access.ByRequest, state: true, about: "the request for versions"},
-		"Keys":     {policy: access.ByRequest, state: true, about: "the request for keys"},
-		"Archive":  {policy: access.Admin, learner: true},
+	s.register(&holdfastpb.History_ServiceDesc, &historyServer{s: s, slots: slots}, Rules{
+		"Versions": {Policy: access.ByRequest, State: true, About: "the request for versions"},
+		"Keys":     {Policy: access.ByRequest, State: true, About: "the request for keys"},
+		"Archive":  {Policy: access.Admin, Learner: true},
 	})
 }
 

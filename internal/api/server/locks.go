@@ -38,16 +38,16 @@ func registerLocks(s *Server) {
 			return l.Observe(ctx, request, send)
 		})
 	}
-	s.register(&locks.LockDesc, nil, rules{
-		"Lock":   {policy: access.ByRequest, audited: true, waits: true, state: true, unary: lock},
-		"Unlock": {policy: access.ByRequest, audited: true, state: true, unary: withHeader(l.Unlock)},
+	s.register(&locks.LockDesc, nil, Rules{
+		"Lock":   {Policy: access.ByRequest, Audited: true, waits: true, State: true, unary: lock},
+		"Unlock": {Policy: access.ByRequest, Audited: true, State: true, unary: withHeader(l.Unlock)},
 	})
-	s.register(&locks.ElectionDesc, nil, rules{
-		"Campaign": {policy: access.ByRequest, audited: true, waits: true, state: true, unary: campaign},
-		"Proclaim": {policy: access.ByRequest, audited: true, state: true, unary: withHeader(l.Proclaim)},
-		"Leader":   {policy: access.ByRequest, state: true, unary: withHeader(l.Leader)},
-		"Observe":  {policy: access.ByRequest, state: true, stream: observe},
-		"Resign":   {policy: access.ByRequest, audited: true, state: true, unary: withHeader(l.Resign)},
+	s.register(&locks.ElectionDesc, nil, Rules{
+		"Campaign": {Policy: access.ByRequest, Audited: true, waits: true, State: true, unary: campaign},
+		"Proclaim": {Policy: access.ByRequest, Audited: true, State: true, unary: withHeader(l.Proclaim)},
+		"Leader":   {Policy: access.ByRequest, State: true, unary: withHeader(l.Leader)},
+		"Observe":  {Policy: access.ByRequest, State: true, stream: observe},
+		"Resign":   {Policy: access.ByRequest, Audited: true, State: true, unary: withHeader(l.Resign)},
 	})
 }
 

@@ -9,26 +9,9 @@ import (
 	"holdfast/internal/lib/ident"
 )
 
-// operations are the calls of administrators that become events, by the names of their methods.
-var operations = map[string]string{
-	"MemberAdd":           "added a member",
-	"MemberRemove":        "removed a member",
-	"MemberUpdate":        "changed a member's peer URLs",
-	"MemberPromote":       "promoted a learner",
-	"Change":              "changed the membership",
-	"MoveLeader":          "moved the leadership",
-	"Alarm":               "raised an alarm",
-	"Snapshot":            "saved a snapshot",
-	"Repair":              "repaired a member",
-	"Purge":               "purged deleted values",
-	"RaiseMachineVersion": `ran "upgrade finish"`, // which may have had nothing to do
-	"AuthEnable":          "enabled authentication",
-	"AuthDisable":         "disabled authentication",
-}
-
-// reportOperation records who has made a successful call that is listed in operations.
+// reportOperation records who has made a successful call whose rule has an Operation.
 func (s *Server) reportOperation(ctx context.Context, m *method, request any) {
-	did := m.operation
+	did := m.Operation
 	if r, ok := request.(*pb.AlarmRequest); ok {
 		switch r.Action {
 		case pb.AlarmRequest_GET:

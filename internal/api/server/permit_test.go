@@ -65,7 +65,7 @@ func TestAccessEnds(t *testing.T) {
 			continue
 		}
 		for name, lose := range losses {
-			if m.policy == access.Admin && name == "permission revoked" {
+			if m.Policy == access.Admin && name == "permission revoked" {
 				continue // the root role has no single permissions
 			}
 			if testing.Short() && name != "user deleted" {
@@ -81,7 +81,7 @@ func TestAccessEnds(t *testing.T) {
 func accessEnds(t *testing.T, m *method, lose func(*world, string) error) {
 	w := newWorld(t, Options{}, permission(authpb.Permission_READWRITE, "a", "b"))
 	role := "r"
-	if m.policy == access.Admin {
+	if m.Policy == access.Admin {
 		role = "root"
 		_, err := w.auth.UserGrantRole(w.as("root"), &pb.AuthUserGrantRoleRequest{User: "alice", Role: role})
 		w.allowed("grant", err)

@@ -43,7 +43,7 @@ func TestRefusing(t *testing.T) {
 	}
 	refused := 0
 	for _, m := range s.methods {
-		if !m.state {
+		if !m.State {
 			continue
 		}
 		refused++

@@ -12,15 +12,20 @@ import (
 	"holdfast/internal/state/command"
 )
 
-// rule describes an RPC: who may call it, when, and which handler serves it. The zero rule denies every call.
-type rule struct {
-	policy  access.Policy // which callers may call it
-	learner bool          // a learner serves it, perhaps in part
-	state   bool          // it reads or writes the member's state for clients, so a member in quarantine refuses it
-	audited bool          // it changes something or is a login, so a refusal is audited
+// Rule describes an RPC: who may call it, when, and which handler serves it. The zero rule denies every call.
+type Rule struct {
+	Policy  access.Policy // which callers may call it
+	Learner bool          // a learner serves it, perhaps in part
+	State   bool          // it reads or writes the member's state for clients, so a member in quarantine refuses it
+	Audited bool          // it changes something or is a login, so a refusal is audited
 	waits   bool          // it is unary and waits for other clients, so it needs a Permit like a stream
-	asksAll bool          // it waits for the statistics of all members, so it is not listed as slow
-	about   string        // what an error calls the request of a holdfast.v1 method; by default "the request"
+	AsksAll bool          // it waits for the statistics of all members, so it is not listed as slow
+	About   string        // what an error calls the request of a holdfast.v1 method; by default "the request"
+
+	// Majority means that a holdfast.v1 method cannot be served without a majority. See needsMajority for etcd's.
+	Majority bool
+	// Operation, if set, makes each successful call an event of the record. It says what the caller did.
+	Operation string
 
 	// At most one of these is set, and serves the calls. If none is, the generated handler of the service does.
 	unary  rawHandler // reads the bytes of the request
@@ -31,12 +36,12 @@ type rule struct {
 	direct func(*Server, *method) grpcserver.DirectHandler
 }
 
-// rules are the rules of a service, by the names of its methods.
-type rules map[string]rule
+// Rules are the rules of a service, by the names of its methods.
+type Rules map[string]Rule
 
 // register adds a service, whose generated handlers call srv. Every call must pass the rule of its method, so a
 // method without a rule is denied. It must be called before the ports are created.
-func (s *Server) register(service *grpc.ServiceDesc, srv any, rules rules) {
+func (s *Server) register(service *grpc.ServiceDesc, srv any, rules Rules) {
 	desc := &grpc.ServiceDesc{ServiceName: service.ServiceName, HandlerType: (*any)(nil), Metadata: service.Metadata}
 	for _, d := range service.Methods {
 		m := s.newMethod(desc.ServiceName, d.MethodName, "unary", rules[d.MethodName])
@@ -61,11 +66,12 @@ func (s *Server) register(service *grpc.ServiceDesc, srv any, rules rules) {
 }
 
 // newMethod makes the record of an RPC from its rule, and lists it.
-func (s *Server) newMethod(service, name, kind string, r rule) *method {
-	m := &method{rule: r, full: "/" + service + "/" + name, service: service, name: name, kind: kind, request: requestType(service, name)}
+func (s *Server) newMethod(service, name, kind string, r Rule) *method {
+	m := &method{Rule: r, full: "/" + service + "/" + name, service: service, name: name, kind: kind,
+		request: requestType(service, name)}
 	// Of the methods that use the state, only those that a learner serves can do without a majority.
-	m.freshness = access.FreshnessFor(m.state && !m.learner || s.needsMajority(m, nil))
-	m.activityKind, m.operation = activityKind(service, name), operations[name]
+	m.freshness = access.FreshnessFor(m.State && !m.Learner || s.needsMajority(m, nil))
+	m.activityKind = activityKind(service, name)
 	m.requestTimes.label = requestLabel(service, name)
 	s.methods, s.byName[m.full] = append(s.methods, m), m
 	return m
@@ -73,102 +79,110 @@ func (s *Server) newMethod(service, name, kind string, r rule) *method {
 
 // registerServices registers all services. A new RPC needs a handler and a rule.
 func (s *Server) registerServices() {
-	s.register(&pb.KV_ServiceDesc, nil, rules{
-		"Range":       {policy: access.ByRequest, learner: true, state: true, unary: s.rangeKeys, direct: directRange},
-		"RangeStream": {policy: access.ByRequest, state: true, stream: s.rangeStream},
-		"Put": {policy: access.ByRequest, audited: true, state: true,
+	s.register(&pb.KV_ServiceDesc, nil, Rules{
+		"Range":       {Policy: access.ByRequest, Learner: true, State: true, unary: s.rangeKeys, direct: directRange},
+		"RangeStream": {Policy: access.ByRequest, State: true, stream: s.rangeStream},
+		"Put": {Policy: access.ByRequest, Audited: true, State: true,
 			unary:  proposal(s, command.KindPut, s.decodePut),
 			direct: directProposal(command.KindPut, s.decodePut, nil)},
-		"DeleteRange": {policy: access.ByRequest, audited: true, state: true,
+		"DeleteRange": {Policy: access.ByRequest, Audited: true, State: true,
 			unary:  proposal(s, command.KindDelete, s.decodeDeleteRange),
 			direct: directProposal(command.KindDelete, s.decodeDeleteRange, nil)},
-		"Txn": {policy: access.ByRequest, audited: true, state: true, unary: s.txn,
+		"Txn": {Policy: access.ByRequest, Audited: true, State: true, unary: s.txn,
 			direct: directProposal(command.KindTxn, s.decodeTxn, (*command.Txn).ReadOnly)},
-		"Compact": {policy: access.Admin, audited: true, state: true, unary: s.compact},
+		"Compact": {Policy: access.Admin, Audited: true, State: true, unary: s.compact},
 	})
-	s.register(&pb.Watch_ServiceDesc, nil, rules{
-		"Watch": {policy: access.ByRequest, state: true, open: s.openWatch},
+	s.register(&pb.Watch_ServiceDesc, nil, Rules{
+		"Watch": {Policy: access.ByRequest, State: true, open: s.openWatch},
 	})
-	s.register(&pb.Lease_ServiceDesc, nil, rules{
-		"LeaseGrant": {policy: access.AnyUser, audited: true, state: true, unary: s.leaseGrant,
+	s.register(&pb.Lease_ServiceDesc, nil, Rules{
+		"LeaseGrant": {Policy: access.AnyUser, Audited: true, State: true, unary: s.leaseGrant,
 			direct: directProposal(command.KindLeaseGrant, s.decodeLeaseGrant, nil)},
-		"LeaseRevoke": {policy: access.ByRequest, audited: true, state: true,
+		"LeaseRevoke": {Policy: access.ByRequest, Audited: true, State: true,
 			unary:  proposal(s, command.KindLeaseRevoke, s.decodeLeaseRevoke),
 			direct: directProposal(command.KindLeaseRevoke, s.decodeLeaseRevoke, nil)},
-		"LeaseKeepAlive":  {policy: access.ByRequest, state: true, open: s.openKeepAlive},
-		"LeaseTimeToLive": {policy: access.ByRequest, state: true, unary: s.leaseTimeToLive},
-		"LeaseLeases":     {policy: access.ByRequest, state: true, unary: s.leaseLeases},
+		"LeaseKeepAlive":  {Policy: access.ByRequest, State: true, open: s.openKeepAlive},
+		"LeaseTimeToLive": {Policy: access.ByRequest, State: true, unary: s.leaseTimeToLive},
+		"LeaseLeases":     {Policy: access.ByRequest, State: true, unary: s.leaseLeases},
 	})
-	s.register(&pb.Cluster_ServiceDesc, &clusterServer{s: s}, rules{
-		"MemberAdd":     {policy: access.Admin, audited: true},
-		"MemberRemove":  {policy: access.Admin, audited: true},
-		"MemberUpdate":  {policy: access.Admin, audited: true},
-		"MemberList":    {policy: access.AnyUser},
-		"MemberPromote": {policy: access.Admin, audited: true},
+	s.register(&pb.Cluster_ServiceDesc, &clusterServer{s: s}, Rules{
+		"MemberAdd":     {Policy: access.Admin, Audited: true, Operation: "added a member"},
+		"MemberRemove":  {Policy: access.Admin, Audited: true, Operation: "removed a member"},
+		"MemberUpdate":  {Policy: access.Admin, Audited: true, Operation: "changed a member's peer URLs"},
+		"MemberList":    {Policy: access.AnyUser},
+		"MemberPromote": {Policy: access.Admin, Audited: true, Operation: "promoted a learner"},
 	})
-	s.register(&pb.Maintenance_ServiceDesc, &maintenanceServer{s: s}, rules{
-		"Alarm":      {policy: access.AnyUser, audited: true}, // changes require the root role
-		"Status":     {policy: access.AnyUser, learner: true},
-		"Defragment": {policy: access.Admin},
-		"Hash":       {policy: access.Admin},
-		"HashKV":     {policy: access.Admin},
-		"Snapshot":   {policy: access.Admin, learner: true, state: true},
-		"MoveLeader": {policy: access.Admin, audited: true},
-		"Downgrade":  {policy: access.Admin},
+	s.register(&pb.Maintenance_ServiceDesc, &maintenanceServer{s: s}, Rules{
+		"Alarm": {Policy: access.AnyUser, Audited: true, // changes require the root role
+			Operation: "raised an alarm"},
+		"Status":     {Policy: access.AnyUser, Learner: true},
+		"Defragment": {Policy: access.Admin},
+		"Hash":       {Policy: access.Admin},
+		"HashKV":     {Policy: access.Admin},
+		"Snapshot": {Policy: access.Admin, Learner: true, State: true,
+			Operation: "saved a snapshot"},
+		"MoveLeader": {Policy: access.Admin, Audited: true, Operation: "moved the leadership"},
+		"Downgrade":  {Policy: access.Admin},
 	})
-	s.register(&pb.Auth_ServiceDesc, &authServer{s: s}, rules{
-		"AuthEnable":           {policy: access.Admin, audited: true, state: true},
-		"AuthDisable":          {policy: access.Admin, audited: true, state: true},
-		"AuthStatus":           {policy: access.Anybody, state: true},
-		"Authenticate":         {policy: access.Public, audited: true, state: true},
-		"UserAdd":              {policy: access.Admin, audited: true, state: true},
-		"UserGet":              {policy: access.ByRequest, state: true},
-		"UserList":             {policy: access.Admin, state: true},
-		"UserDelete":           {policy: access.Admin, audited: true, state: true},
-		"UserChangePassword":   {policy: access.Admin, audited: true, state: true},
-		"UserGrantRole":        {policy: access.Admin, audited: true, state: true},
-		"UserRevokeRole":       {policy: access.Admin, audited: true, state: true},
-		"RoleAdd":              {policy: access.Admin, audited: true, state: true},
-		"RoleGet":              {policy: access.ByRequest, state: true},
-		"RoleList":             {policy: access.Admin, state: true},
-		"RoleDelete":           {policy: access.Admin, audited: true, state: true},
-		"RoleGrantPermission":  {policy: access.Admin, audited: true, state: true},
-		"RoleRevokePermission": {policy: access.Admin, audited: true, state: true},
+	s.register(&pb.Auth_ServiceDesc, &authServer{s: s}, Rules{
+		"AuthEnable": {Policy: access.Admin, Audited: true, State: true,
+			Operation: "enabled authentication"},
+		"AuthDisable": {Policy: access.Admin, Audited: true, State: true,
+			Operation: "disabled authentication"},
+		"AuthStatus":           {Policy: access.Anybody, State: true},
+		"Authenticate":         {Policy: access.Public, Audited: true, State: true},
+		"UserAdd":              {Policy: access.Admin, Audited: true, State: true},
+		"UserGet":              {Policy: access.ByRequest, State: true},
+		"UserList":             {Policy: access.Admin, State: true},
+		"UserDelete":           {Policy: access.Admin, Audited: true, State: true},
+		"UserChangePassword":   {Policy: access.Admin, Audited: true, State: true},
+		"UserGrantRole":        {Policy: access.Admin, Audited: true, State: true},
+		"UserRevokeRole":       {Policy: access.Admin, Audited: true, State: true},
+		"RoleAdd":              {Policy: access.Admin, Audited: true, State: true},
+		"RoleGet":              {Policy: access.ByRequest, State: true},
+		"RoleList":             {Policy: access.Admin, State: true},
+		"RoleDelete":           {Policy: access.Admin, Audited: true, State: true},
+		"RoleGrantPermission":  {Policy: access.Admin, Audited: true, State: true},
+		"RoleRevokePermission": {Policy: access.Admin, Audited: true, State: true},
 	})
-	s.register(&holdfastpb.Cluster_ServiceDesc, &holdfastClusterServer{s: s}, rules{
-		"Change":              {policy: access.Admin, audited: true, about: "the membership change"},
-		"Roles":               {policy: access.AnyUser, about: "the request for the roles"},
-		"Repair":              {policy: access.Admin, learner: true},
-		"Purge":               {policy: access.Admin, learner: true, state: true},
-		"Backup":              {policy: access.Admin, state: true, about: "the request for a backup"},
-		"ConfirmBackup":       {policy: access.Admin, state: true, about: "the confirmation of a backup"},
-		"Audit":               {policy: access.Admin, learner: true, about: "the request for the audit file"},
-		"Hash":                {policy: access.Admin, state: true},
-		"MachineVersion":      {policy: access.AnyUser, learner: true},
-		"RaiseMachineVersion": {policy: access.Admin, audited: true},
+	s.register(&holdfastpb.Cluster_ServiceDesc, &holdfastClusterServer{s: s}, Rules{
+		"Change": {Policy: access.Admin, Majority: true, Audited: true, About: "the membership change",
+			Operation: "changed the membership"},
+		"Roles":  {Policy: access.AnyUser, Majority: true, About: "the request for the roles"},
+		"Repair": {Policy: access.Admin, Learner: true, Operation: "repaired a member"},
+		"Purge": {Policy: access.Admin, Learner: true, State: true,
+			Operation: "purged deleted values"},
+		"Backup":         {Policy: access.Admin, State: true, About: "the request for a backup"},
+		"ConfirmBackup":  {Policy: access.Admin, State: true, About: "the confirmation of a backup"},
+		"Audit":          {Policy: access.Admin, Learner: true, About: "the request for the audit file"},
+		"Hash":           {Policy: access.Admin, State: true},
+		"MachineVersion": {Policy: access.AnyUser, Learner: true},
+		"RaiseMachineVersion": {Policy: access.Admin, Majority: true, Audited: true,
+			Operation: `ran "upgrade finish"`}, // which may have had nothing to do
 	})
-	s.register(&holdfastpb.Overview_ServiceDesc, &overviewServer{s: s}, rules{
-		"Get": {policy: access.AnyUser, learner: true, asksAll: true,
-			about: "the request for the overview"},
-		"ArchiveKeys":      {policy: access.Admin, learner: true, about: "the request for the keys of the archive"},
-		"GetWithoutQuorum": {policy: access.Public, learner: true, about: "the request for the overview"}, // it checks a password itself
+	s.register(&holdfastpb.Overview_ServiceDesc, &overviewServer{s: s}, Rules{
+		"Get": {Policy: access.AnyUser, Learner: true, AsksAll: true,
+			About: "the request for the overview"},
+		"ArchiveKeys": {Policy: access.Admin, Learner: true, About: "the request for the keys of the archive"},
+		"GetWithoutQuorum": {Policy: access.Public, Learner: true, // it checks a password itself
+			About: "the request for the overview"},
 	})
-	s.register(&holdfastpb.Follow_ServiceDesc, &followServer{s: s}, rules{
-		"State":    {policy: access.AnyUser, learner: true},
-		"Verify":   {policy: access.Admin},
-		"Check":    {policy: access.Admin},
-		"CutOver":  {policy: access.Admin, audited: true},
-		"Unfence":  {policy: access.Admin, audited: true},
-		"End":      {policy: access.Admin, audited: true},
-		"Hold":     {policy: access.Admin, audited: true},
-		"HandOver": {policy: access.Admin, audited: true},
-		"Release":  {policy: access.Admin, audited: true},
-		"Beside":   {policy: access.Admin, audited: true},
+	s.register(&holdfastpb.Follow_ServiceDesc, &followServer{s: s}, Rules{
+		"State":    {Policy: access.AnyUser, Learner: true},
+		"Verify":   {Policy: access.Admin},
+		"Check":    {Policy: access.Admin},
+		"CutOver":  {Policy: access.Admin, Audited: true},
+		"Unfence":  {Policy: access.Admin, Audited: true},
+		"End":      {Policy: access.Admin, Audited: true},
+		"Hold":     {Policy: access.Admin, Audited: true},
+		"HandOver": {Policy: access.Admin, Audited: true},
+		"Release":  {Policy: access.Admin, Audited: true},
+		"Beside":   {Policy: access.Admin, Audited: true},
 	})
-	s.register(&healthpb.Health_ServiceDesc, s.grpcHealth, rules{
-		"Check": {policy: access.Public},
-		"Watch": {policy: access.Public},
-		"List":  {policy: access.Public},
+	s.register(&healthpb.Health_ServiceDesc, s.grpcHealth, Rules{
+		"Check": {Policy: access.Public},
+		"Watch": {Policy: access.Public},
+		"List":  {Policy: access.Public},
 	})
 	registerLocks(s)
 	registerBrowse(s)

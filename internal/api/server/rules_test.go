@@ -19,17 +19,17 @@ var policyNames = map[access.Policy]string{
 func ruleLine(s *Server, m *method) string {
 	var traits []string
 	for trait, has := range map[string]bool{
-		"learner": m.learner, "state": m.state, "audited": m.audited, "waits": m.waits, "asks-all": m.asksAll,
+		"learner": m.Learner, "state": m.State, "audited": m.Audited, "waits": m.waits, "asks-all": m.AsksAll,
 		"direct": m.direct != nil, "majority": s.needsMajority(m, nil), "current-users": m.freshness == access.Current,
-		fmt.Sprintf("about=%q", m.about):         m.about != "",
-		fmt.Sprintf("operation=%q", m.operation): m.operation != "",
+		fmt.Sprintf("about=%q", m.About):         m.About != "",
+		fmt.Sprintf("operation=%q", m.Operation): m.Operation != "",
 	} {
 		if has {
 			traits = append(traits, trait)
 		}
 	}
 	slices.Sort(traits)
-	return strings.Join(append([]string{m.full, m.kind, policyNames[m.policy]}, traits...), " ")
+	return strings.Join(append([]string{m.full, m.kind, policyNames[m.Policy]}, traits...), " ")
 }
 
 // testdata/rules.txt has all RPCs with their rules, so that a review sees each change of who may call what.

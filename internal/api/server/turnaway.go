@@ -107,19 +107,17 @@ func (s *Server) needsMajority(m *method, request []byte) bool {
 		return name != "MemberList"
 	case "etcdserverpb.Maintenance":
 		return name == "Alarm"
-	case "holdfast.v1.Cluster":
-		return name == "Change" || name == "Roles" || name == "RaiseMachineVersion"
 	case "etcdserverpb.Watch", "etcdserverpb.Lease", "etcdserverpb.Auth", "v3lockpb.Lock", "v3electionpb.Election":
 		return true
 	}
-	return false
+	return m.Majority
 }
 
 // refuseIfUnhealthy returns an error that sends the client to another member, or nil if the call is to be served. It
 // may wait.
 func (s *Server) refuseIfUnhealthy(ctx context.Context, m *method, request []byte) error {
 	state, _ := s.Verdict()
-	if m.state && state.Has(health.RefusesData) {
+	if m.State && state.Has(health.RefusesData) {
 		return s.redirect(ctx, state, m.callKind(), request)
 	}
 	if !state.Has(health.MovesClients|health.RefusesQuorumCalls) || !s.needsMajority(m, request) {
