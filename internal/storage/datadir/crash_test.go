@@ -114,7 +114,7 @@ func checkFreshOrComplete(t *testing.T, name string, disk vfs.FS) (complete bool
 	}
 	checkWhole(t, name, d.Encrypting(disk), d.LogDir())
 	checkWhole(t, name, d.Encrypting(disk), d.StoreDir())
-	if _, err := disk.Stat(root + "/" + markerName); err == nil {
+	if _, err := disk.Stat(root + "/" + initialisingName); err == nil {
 		t.Errorf("%s: complete, but the marker is still there", name)
 	}
 	return true

@@ -38,8 +38,9 @@
 //	removed/ID/    the data directory of an earlier member, which the cluster has removed; only an operator deletes it
 //	*.tmp          new version of a text file before it is renamed; removed when the directory is opened
 //
-// The files with capital letters, except LOCK, are text, so that people can read them. To write
-// one, the package writes a temporary file, syncs it, renames it, and syncs the directory:
+// The files with capital letters, except LOCK, are the markers; markers.go has their table. They are text, so that
+// people can read them. To write one, the package writes a temporary file, syncs it, renames it, and syncs the
+// directory:
 //
 //	+------------------------------------+
 //	| holdfast data directory            |  magic line, different for each file
@@ -109,20 +110,20 @@ const (
 )
 
 const (
-	lockName       = "LOCK"
-	formatName     = "FORMAT"
-	storeName      = "STORE"
-	markerName     = "INITIALISING"
-	restoringName  = "RESTORING"
-	forcedName     = "FORCED"
-	quarantineName = "QUARANTINE"
-	logName        = "log"
-	scratchName    = "scratch"
-	spoolName      = "spool"
-	recordName     = "record"
-	incomingName   = "incoming" // in the directory of a store
-	fixturesName   = "fixtures"
-	tmpSuffix      = ".tmp"
+	lockName         = "LOCK"
+	formatName       = "FORMAT"
+	storeName        = "STORE"
+	initialisingName = "INITIALISING"
+	restoringName    = "RESTORING"
+	forcedName       = "FORCED"
+	quarantineName   = "QUARANTINE"
+	logName          = "log"
+	scratchName      = "scratch"
+	spoolName        = "spool"
+	recordName       = "record"
+	incomingName     = "incoming" // in the directory of a store
+	fixturesName     = "fixtures"
+	tmpSuffix        = ".tmp"
 
 	incarnationsName = "INCARNATIONS"
 	disownedName     = "DISOWNED"
@@ -140,11 +141,6 @@ const (
 	WitnessName = "WITNESS"
 	RefusalName = "REFUSED"
 )
-
-// sealedNames are the text files of the directory. Each is written through a temporary file.
-var sealedNames = []string{formatName, keysName, storeName, markerName, restoringName, forcedName, quarantineName, incarnationsName, disownedName, newClusterName, walDirName,
-	divergedName, noSpaceName, restoredName, unsyncedName, recoveringName, recoveredName, ReplacedName,
-	pledgeName, WitnessName, RefusalName, servedName, removingName, memberName}
 
 // Options are the settings for opening a directory.
 type Options struct {

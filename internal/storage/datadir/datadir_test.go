@@ -306,12 +306,12 @@ func TestMarker(t *testing.T) {
 	if err := errors.Join(fs.Remove(root+"/FORMAT"), fs.Remove(root+"/member")); err != nil {
 		t.Fatal(err)
 	}
-	mustWrite(t, fs, root+"/INITIALISING", string(seal(markerMagic, "remove ../x")))
+	mustWrite(t, fs, root+"/INITIALISING", string(seal(initialisingMagic, "remove ../x")))
 	before := fs.String()
 	if _, err := Open(fs, root, Options{}); !errors.Is(err, ErrCorrupt) || fs.String() != before {
 		t.Errorf("%v\n%s", err, fs.String())
 	}
-	mustWrite(t, fs, root+"/INITIALISING", string(encodeMarker([]string{"log", "STORE", "store-1"})))
+	mustWrite(t, fs, root+"/INITIALISING", string(encodeInitialising([]string{"log", "STORE", "store-1"})))
 	d := mustOpen(t, fs)
 	if !d.Fresh() {
 		t.Error("not fresh")
@@ -325,7 +325,7 @@ func TestMarker(t *testing.T) {
 // A read-only directory is not changed.
 func TestReadOnly(t *testing.T) {
 	fs := made(t)
-	mustWrite(t, fs, root+"/INITIALISING", string(encodeMarker([]string{"log"})))
+	mustWrite(t, fs, root+"/INITIALISING", string(encodeInitialising([]string{"log"})))
 	mustWrite(t, fs, root+"/FORMAT.tmp", "")
 	before := fs.String()
 	d, err := Open(fs, root, Options{ReadOnly: true})

@@ -10,13 +10,13 @@ import (
 	"holdfast/internal/lib/ident"
 )
 
-// FORMAT has the member's identity, and STORE the name of the current store directory. The marker (INITIALISING) lists
+// FORMAT has the member's identity, and STORE the name of the current store directory. INITIALISING lists
 // what to remove after an interrupted Init. seal adds two header lines and a checksum line; unseal checks them.
 
 const (
-	formatMagic = "holdfast data directory"
-	storeMagic  = "holdfast current store"
-	markerMagic = "holdfast data directory being made"
+	formatMagic       = "holdfast data directory"
+	storeMagic        = "holdfast current store"
+	initialisingMagic = "holdfast data directory being made"
 
 	forcedMagic    = "holdfast cluster made of one member"
 	restoringMagic = "holdfast data directory being restored"
@@ -88,18 +88,18 @@ func decodeStore(path string, content []byte) (name string, err error) {
 	return name, nil
 }
 
-func encodeMarker(names []string) []byte {
+func encodeInitialising(names []string) []byte {
 	lines := make([]string, len(names))
 	for i, name := range names {
 		lines[i] = "remove " + name
 	}
-	return seal(markerMagic, lines...)
+	return seal(initialisingMagic, lines...)
 }
 
-// decodeMarker parses the file INITIALISING, and returns the names to remove after an interrupted Init. It accepts only
-// names that Init creates, so even a forged file can remove only a log and stores.
-func decodeMarker(path string, content []byte) (names []string, err error) {
-	lines, err := unseal(markerMagic, path, content)
+// decodeInitialising parses the file INITIALISING, and returns the names to remove after an interrupted Init. It
+// accepts only names that Init creates, so even a forged file can remove only a log and stores.
+func decodeInitialising(path string, content []byte) (names []string, err error) {
+	lines, err := unseal(initialisingMagic, path, content)
 	if err != nil {
 		return nil, err
 	}

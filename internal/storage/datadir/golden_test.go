@@ -36,7 +36,7 @@ func TestGolden(t *testing.T) {
 	files := map[string][]byte{
 		"FORMAT.v1":       encodeFormat(identity, "Rafał", nil),
 		"STORE.v1":        encodeStore("store-12"),
-		"INITIALISING.v1": encodeMarker([]string{"log", "STORE", "store-1"}),
+		"INITIALISING.v1": encodeInitialising([]string{"log", "STORE", "store-1"}),
 		"WALDIR.v1":       encodeLogFolder("/fast/Rafał/holdfast-1f"),
 		"FORMAT.v3":       version3(formatMagic),
 		"STORE.v3":        version3(storeMagic),
@@ -64,7 +64,8 @@ func TestGolden(t *testing.T) {
 	if name, err := decodeStore("STORE", []byte(golden(t, "STORE.v1"))); err != nil || name != "store-12" {
 		t.Error(name, err)
 	}
-	if names, err := decodeMarker("INITIALISING", []byte(golden(t, "INITIALISING.v1"))); err != nil || len(names) != 3 {
+	names, err := decodeInitialising("INITIALISING", []byte(golden(t, "INITIALISING.v1")))
+	if err != nil || len(names) != 3 {
 		t.Error(names, err)
 	}
 	d := &Dir{fs: vfs.NewMem(), path: root}
@@ -144,8 +145,8 @@ func FuzzStoreAndMarker(f *testing.F) {
 	f.Add(encodeStore("store-12"))
 	f.Add(encodeStore("store-0"))
 	f.Add(encodeStore("../x"))
-	f.Add(encodeMarker([]string{"log", "STORE", "store-1"}))
-	f.Add(encodeMarker(nil))
+	f.Add(encodeInitialising([]string{"log", "STORE", "store-1"}))
+	f.Add(encodeInitialising(nil))
 	f.Add([]byte{})
 	f.Fuzz(func(t *testing.T, content []byte) {
 		for _, c := range [][]byte{content, reseal(content)} {
@@ -154,7 +155,7 @@ func FuzzStoreAndMarker(f *testing.F) {
 			} else if _, ok := storeNumber(name); !ok {
 				t.Fatalf("accepted %q as a store", name)
 			}
-			names, err := decodeMarker("INITIALISING", c)
+			names, err := decodeInitialising("INITIALISING", c)
 			if err != nil {
 				mustBeKnown(t, err)
 			}

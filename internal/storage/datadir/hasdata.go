@@ -9,6 +9,6 @@ import (
 // HasData reports whether path has any data of a Holdfast or etcd member, complete or not. It changes nothing.
 func HasData(fs vfs.FS, path string) (bool, error) {
 	names, err := listIfExists(fs, path)
-	files := []string{formatName, storeName, markerName, restoringName, quarantineName, logName, memberName}
-	return slices.ContainsFunc(names, func(name string) bool { return slices.Contains(files, name) || isStoreName(name) }), err
+	isData := func(name string) bool { return hasTrait(name, showsData) || name == logName || isStoreName(name) }
+	return slices.ContainsFunc(names, isData), err
 }

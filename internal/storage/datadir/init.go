@@ -10,7 +10,7 @@ import (
 	"holdfast/internal/lib/invariant"
 )
 
-// A directory is fresh until Init has written FORMAT. During Init, the marker (the file INITIALISING) lists what to
+// A directory is fresh until Init has written FORMAT. During Init, INITIALISING lists what to
 // remove after a crash. The file STORE names the current store directory. Sealed files are text with a checksum.
 
 // Init creates the contents of a fresh directory. It calls makeBoth with the paths of two empty directories, into which
@@ -32,9 +32,7 @@ func (d *Dir) Init(id ident.Identity, name string, makeBoth func(logDir, storeDi
 		return err
 	}
 	// If somebody has removed only the data, these files are not about the new member.
-	stale := []string{disownedName, divergedName, RefusalName, servedName, incarnationsName, newClusterName, walDirName,
-		restoredName, recoveringName, recoveredName, ReplacedName}
-	if err := d.removeMarks(stale...); err != nil {
+	if err := d.removeMarks(markersWith(removedBeforeInit)...); err != nil {
 		return err
 	}
 	if err := d.removeOldKey(); err != nil {
@@ -46,7 +44,7 @@ func (d *Dir) Init(id ident.Identity, name string, makeBoth func(logDir, storeDi
 			return err
 		}
 	}
-	if err := d.writeSealed(markerName, encodeMarker([]string{logName, storeName, first})); err != nil {
+	if err := d.writeSealed(initialisingName, encodeInitialising([]string{logName, storeName, first})); err != nil {
 		return err
 	}
 	if d.Encrypted() {
@@ -77,21 +75,21 @@ func (d *Dir) Init(id ident.Identity, name string, makeBoth func(logDir, storeDi
 	if err := d.writeGuard(); err != nil {
 		return err
 	}
-	if err := d.removeMarks(freshMarks...); err != nil {
+	if err := d.removeMarks(markersWith(removedAfterInit)...); err != nil {
 		return err
 	}
 	d.fresh, d.identity, d.name, d.store = false, id, name, first
 	return nil
 }
 
-// removeUnfinishedInit removes the leftovers of an interrupted Init, which its marker file lists. It removes the marker
-// last, after the other removals are durable, so that another crash cannot leave data without a marker.
+// removeUnfinishedInit removes the leftovers of an interrupted Init, which INITIALISING lists. It removes that file
+// last, after the other removals are durable, so that another crash cannot leave data without it.
 func (d *Dir) removeUnfinishedInit() error {
-	content, _, err := d.readSealed(markerName)
+	content, _, err := d.readSealed(initialisingName)
 	if err != nil {
 		return err
 	}
-	names, err := decodeMarker(d.join(markerName), content)
+	names, err := decodeInitialising(d.join(initialisingName), content)
 	if err != nil || d.options.ReadOnly {
 		return err
 	}
@@ -106,10 +104,10 @@ func (d *Dir) removeUnfinishedInit() error {
 	if err := d.sync(); err != nil {
 		return err
 	}
-	if err := d.removeOldKey(); err != nil { // the marker does not name KEYS, because older programs would refuse it
+	if err := d.removeOldKey(); err != nil { // INITIALISING does not name KEYS: older programs would refuse that
 		return err
 	}
-	return d.removeMark(markerName)
+	return d.removeMark(initialisingName)
 }
 
 // removeMark removes a file of the data directory durably.
@@ -119,9 +117,6 @@ func (d *Dir) removeMark(name string) error {
 	}
 	return d.sync()
 }
-
-// freshMarks are the files that a complete directory no longer has.
-var freshMarks = []string{markerName, restoringName, pledgeName, WitnessName}
 
 // removeMarks durably removes those of the named files that exist in the data directory, in the given order.
 func (d *Dir) removeMarks(marks ...string) error {

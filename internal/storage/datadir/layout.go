@@ -112,7 +112,7 @@ func (c Contents) locate(fs vfs.FS, root string, nested bool) string {
 
 // isMemberData reports whether a file of this name shows that a Holdfast member was created here, or begun.
 func isMemberData(name string) bool {
-	return slices.Contains([]string{formatName, storeName, markerName, restoringName, removingName, logName}, name) || isStoreName(name)
+	return hasTrait(name, showsMember) || name == logName || isStoreName(name)
 }
 
 func listIfExists(fs vfs.FS, path string) ([]string, error) {

@@ -15,7 +15,7 @@ import (
 	"holdfast/internal/lib/directory"
 )
 
-// A directory is complete once Init has written FORMAT, and fresh before. The marker (INITIALISING) exists during Init.
+// A directory is complete once Init has written FORMAT, and fresh before. INITIALISING exists during Init.
 // In the nested layout the files are in the folder member. The guard is a file that keeps etcd from starting here.
 
 // Open opens the data directory at path, and creates it if it does not exist. It holds the lock
@@ -159,7 +159,7 @@ func (d *Dir) load() error {
 	case has(restoringName) && !d.options.Restoring:
 		return newOpenError(ErrRestoring, "A restore into %s was not finished, so a member would start there with no data. Run the restore again, "+
 			"or remove the directory.", d.path)
-	case has(markerName):
+	case has(initialisingName):
 		d.fresh = true
 		return d.removeUnfinishedInit()
 	case has(logName) || has(storeName) || slices.ContainsFunc(names, isStoreName):
@@ -211,7 +211,7 @@ func (d *Dir) loadInitialized(names []string) error {
 	if d.options.ReadOnly {
 		return nil
 	}
-	return d.removeMarks(freshMarks...)
+	return d.removeMarks(markersWith(removedAfterInit)...)
 }
 
 // exportAdvice ends the errors about a missing log.
@@ -224,7 +224,7 @@ func isStoreName(name string) bool {
 
 func isTemporary(name string) bool {
 	sealed, ok := strings.CutSuffix(name, tmpSuffix)
-	return ok && slices.Contains(sealedNames, sealed)
+	return ok && isMarker(sealed)
 }
 
 // removeTemporary removes what a crash has left among names: the scratch folder, and text files that were not renamed.
@@ -256,7 +256,7 @@ func (d *Dir) warnOfForeign(names []string) {
 		d.warn("%s has etcd's data from before the import. Remove it when you no longer need it.", kept)
 	}
 	for _, name := range names {
-		if !slices.Contains(own, name) && !slices.Contains(sealedNames, name) && !isStoreName(name) && !isTemporary(name) {
+		if !slices.Contains(own, name) && !isMarker(name) && !isStoreName(name) && !isTemporary(name) {
 			d.foreign = append(d.foreign, name)
 			d.warn("The data directory %s holds %s, which is not Holdfast's; it is left alone.", d.path, name)
 		}

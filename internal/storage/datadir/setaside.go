@@ -66,8 +66,8 @@ func (d *Dir) finishSetAside() error {
 		// alone it would be taken for the rest of a partial copy.
 		placeholder := name == snapName && d.Nested()
 		ownFolder := name == spoolName || name == recordName || placeholder
-		own := ownFolder || isMemberData(name) || slices.Contains(sealedNames, name)
-		if !own || name == removingName || name == memberName {
+		own := ownFolder || isMemberData(name) || isMarker(name)
+		if !own || hasTrait(name, neverSetAside) {
 			continue
 		}
 		if err := d.fs.Rename(d.join(name), d.fs.PathJoin(to, name)); err != nil {

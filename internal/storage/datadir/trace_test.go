@@ -49,10 +49,12 @@ func TestOrderOfOperations(t *testing.T) {
 		return err
 	})
 	mustClose(t, d)
-	mustWrite(t, mem, root+"/"+markerName, string(encodeMarker([]string{logName, storeName, "store-1"})))
+	mustWrite(t, mem, root+"/"+initialisingName,
+		string(encodeInitialising([]string{logName, storeName, "store-1"})))
 	step("open when the marker was left behind", open)
 	mustClose(t, d)
-	mustWrite(t, mem, root+"/"+markerName, string(encodeMarker([]string{logName, storeName, "store-2"})))
+	mustWrite(t, mem, root+"/"+initialisingName,
+		string(encodeInitialising([]string{logName, storeName, "store-2"})))
 	if err := mem.Remove(root + "/" + formatName); err != nil {
 		t.Fatal(err)
 	}

@@ -24,10 +24,15 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.uber.org/zap"
+
+	"holdfast/internal/storage/datadir"
 )
 
-// needed matches the names of the files that a member needs, now or at its next start.
-var needed = regexp.MustCompile(`^([0-9a-f]{16}\.(log|spare)|\d+\.(sst|blob)|MANIFEST-\d+|marker\..*\d|FORMAT|STORE|KEYS|WALDIR|QUARANTINE)$`)
+// logOrStore matches the names of the files that make up a log or a store.
+var logOrStore = regexp.MustCompile(`^([0-9a-f]{16}\.(log|spare)|\d+\.(sst|blob)|MANIFEST-\d+|marker\..*\d)$`)
+
+// needed reports whether a member needs the file with this name, now or at its next start.
+func needed(name string) bool { return logOrStore.MatchString(name) || datadir.IsNeededMarker(name) }
 
 // FS is a file system with directories whose files are kept.
 type FS struct {
@@ -73,7 +78,7 @@ func (fs *FS) Keep(dir string) {
 func (fs *FS) keep(name string, err error) error {
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
-	wanted := fs.dirs[filepath.Dir(name)] && needed.MatchString(filepath.Base(name))
+	wanted := fs.dirs[filepath.Dir(name)] && needed(filepath.Base(name))
 	if err != nil || !wanted || fs.files[name] != nil {
 		return err
 	}
