@@ -8,12 +8,12 @@ import (
 	"strings"
 	"time"
 
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"holdfast/internal/api/access"
+	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/feature/audit/auditlog"
 	"holdfast/internal/feature/audit/auditor"
 	"holdfast/internal/holdfastpb"
@@ -58,13 +58,6 @@ func isRejection(code codes.Code) bool {
 	return false
 }
 
-// isDenial reports whether a request was refused because of who has sent it.
-func isDenial(err error) bool {
-	code := status.Code(err)
-	return code == codes.PermissionDenied || code == codes.Unauthenticated ||
-		errors.Is(err, rpctypes.ErrGRPCUserEmpty) || errors.Is(err, rpctypes.ErrGRPCAuthOldRevision)
-}
-
 // auditRefusal writes a refused request to the audit trail: any that was denied for its caller's identity or rights,
 // and a change or login (m.Audited) that was rejected for what it asks. request is the encoded request, and decoded its
 // message; at least one of them is nil.
@@ -72,7 +65,7 @@ func (s *Server) auditRefusal(ctx context.Context, m *method, err error, request
 	if err == nil || !s.o.Audit.ChangelogEnabled() {
 		return
 	}
-	if !isDenial(err) {
+	if !rpcerror.IsDenial(err) {
 		if !m.Audited || !isRejection(status.Code(err)) {
 			return
 		}

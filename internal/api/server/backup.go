@@ -66,7 +66,7 @@ func (c *holdfastClusterServer) ConfirmBackup(ctx context.Context, r *holdfastpb
 // reportBackup records a backup that a client has confirmed to this member, or that an older client has asked it for.
 func (s *Server) reportBackup(ctx context.Context, mark uint64, verb string) {
 	s.o.Record.Report(event.Event{Kind: event.Backup, Subject: backupSubject(mark),
-		What: event.Textf("%s %s a backup through %v", s.describeCaller(ctx), verb, s.node.MemberID())})
+		What: event.Textf("%s %s a backup through %v", s.stats.DescribeCaller(ctx), verb, s.node.MemberID())})
 }
 
 func backupSubject(mark uint64) string { return fmt.Sprintf("backup %x", mark) }

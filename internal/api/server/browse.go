@@ -34,7 +34,8 @@ func registerBrowse(s *Server) {
 	slots := listener.NewLimiter("searches and counts of keys", "wait for some to finish, or cancel them", maxBrowses)
 	s.browser = &browseServer{s: s, slots: slots}
 	s.register(&holdfastpb.Browse_ServiceDesc, s.browser, Rules{
-		"Level":   {Policy: access.AnyUser, Learner: true, State: true, About: "the request for a level of the key tree"},
+		"Level": {Policy: access.AnyUser, Learner: true, State: true,
+			About: "the request for a level of the key tree"},
 		"Search":  {Policy: access.AnyUser, Learner: true, State: true, About: "the search"},
 		"Largest": {Policy: access.AnyUser, Learner: true, State: true, About: "the request for the largest keys"},
 		"Busiest": {Policy: access.AnyUser, Learner: true, State: true, AsksAll: true,

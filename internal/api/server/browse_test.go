@@ -1,12 +1,14 @@
 package server
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -16,9 +18,12 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"holdfast/internal/feature/diagnose/activity"
+	"holdfast/internal/feature/diagnose/record"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/state/changelog"
+	"holdfast/internal/state/command"
+	"holdfast/internal/state/machine"
+	"holdfast/internal/testkit/memnet"
 )
 
 // level returns the final names of a level as text, as a user sees them.
@@ -237,32 +242,38 @@ func TestBusiestShowsWhatOneMayRead(t *testing.T) {
 }
 
 // A point has the rates and durations of the time since the point before.
-func TestFigures(t *testing.T) {
+func TestFigures(t *testing.T) { memnet.Virtual(t, figures) }
+
+func figures(t *testing.T) {
 	f := newFakeNode(t)
 	registry := prometheus.NewRegistry()
 	syncs := prometheus.NewHistogram(prometheus.HistogramOpts{Name: "etcd_disk_wal_fsync_duration_seconds", Help: "Syncs.", Buckets: []float64{0.001, 0.002, 0.004}})
 	registry.MustRegister(syncs)
-	s, address := serve(t, f, Options{Metrics: registry})
-	kv := pb.NewKVClient(dial(t, address))
+	f.propose = func(context.Context, command.Command) (machine.Reply, error) {
+		time.Sleep(time.Millisecond)
+		return machine.Reply{Revision: 7}, nil
+	}
 	syncs.Observe(1)
-	before := s.activity.totals()
-	for range 10 {
+	_, address := serve(t, f, Options{Metrics: registry})
+	synctest.Wait() // the first period has begun
+	conn := dial(t, address)
+	for range 20 {
 		syncs.Observe(0.003)
-		if _, err := kv.Put(timeout(t), &pb.PutRequest{Key: []byte("a")}); err != nil {
+		if _, err := pb.NewKVClient(conn).Put(timeout(t), &pb.PutRequest{Key: []byte("a")}); err != nil {
 			t.Fatal(err)
 		}
 	}
-	after := s.activity.totals()
-	after.at = before.at.Add(5 * time.Second)
-	p := after.since(&before)
-	if p.Rates[activity.Puts] != 2 || p.Rates[activity.Ranges] != 0 || p.Disk != 4096 || p.WriteP99 <= 0 || p.ReadP50 != 0 || p.SyncP50 != 3*time.Millisecond {
-		t.Errorf("%+v", p)
+	time.Sleep(record.Interval)
+	r, err := holdfastpb.NewBrowseClient(conn).Figures(timeout(t), &holdfastpb.FiguresRequest{})
+	if err != nil || len(r.Points) != 1 || r.Seconds != 10 {
+		t.Fatalf("%v, %v", r, err)
 	}
-	s.activity.endPeriod(&before, after, time.Millisecond)
-	r, err := holdfastpb.NewBrowseClient(dial(t, address)).Figures(timeout(t), &holdfastpb.FiguresRequest{})
-	added := func(p *holdfastpb.Point) bool { return p.Puts == 2 && p.SyncP50 == 0.003 }
-	if err != nil || !slices.ContainsFunc(r.Points, added) || r.Seconds != 10 {
-		t.Errorf("%v, %v", r, err)
+	p := r.Points[0]
+	if p.Puts != 2 || p.Ranges != 0 || p.Disk != 4096 {
+		t.Errorf("wrong rates or sizes: %v", p)
+	}
+	if p.WriteP99 <= 0 || p.ReadP50 != 0 || p.SyncP50 != 0.003 {
+		t.Errorf("wrong durations: %v", p)
 	}
 }
 

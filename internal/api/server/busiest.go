@@ -4,10 +4,9 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"strings"
 	"time"
 
-	"holdfast/internal/feature/diagnose/activity"
+	"holdfast/internal/api/callstats"
 	"holdfast/internal/feature/diagnose/keyspace"
 	"holdfast/internal/feature/diagnose/record"
 	"holdfast/internal/holdfastpb"
@@ -30,7 +29,7 @@ func (b *browseServer) Busiest(ctx context.Context, r *holdfastpb.BusiestRequest
 	}
 	response := &holdfastpb.BusiestResponse{}
 	err = b.read(ctx, "list of the busiest keys", readPoint{serializable: true}, func(q *browseCall, _ func()) error {
-		since, revision := b.s.activity.windowStart()
+		since, revision := b.s.stats.WindowStart()
 		written, historyStart, err := q.Written(q.ctx, r.Prefix, revision)
 		if err != nil {
 			return err
@@ -76,7 +75,7 @@ func busyOf(list []keyspace.Busy, seconds float64) []*holdfastpb.Busy {
 func loadOf(m memberActivity) *holdfastpb.MemberLoad {
 	l := &holdfastpb.MemberLoad{Id: uint64(m.ID), Name: m.Name, Silent: m.problem}
 	if m.Now != nil {
-		l.Now = pointOf(m.Now)
+		l.Now = callstats.PointOf(m.Now)
 	}
 	return l
 }
@@ -86,7 +85,7 @@ func slowestOf(all []memberActivity, limit int) []*holdfastpb.SlowCall {
 	var calls []*holdfastpb.SlowCall
 	for _, m := range all {
 		for _, c := range m.Slowest {
-			calls = append(calls, slowCallOf(c, m.Name))
+			calls = append(calls, callstats.SlowCallOf(c, m.Name))
 		}
 	}
 	slices.SortStableFunc(calls, func(a, b *holdfastpb.SlowCall) int { return cmp.Compare(b.Seconds, a.Seconds) })
@@ -101,20 +100,4 @@ func (b *browseServer) Figures(ctx context.Context, r *holdfastpb.FiguresRequest
 		Seconds: record.Interval.Seconds(),
 		Points:  b.s.o.Record.Points(ctx, time.UnixMilli(r.After)),
 	}, nil
-}
-
-func slowCallOf(c activity.Call, member string) *holdfastpb.SlowCall {
-	return &holdfastpb.SlowCall{Time: c.Began.UnixMilli(), Seconds: c.Took.Seconds(), Method: c.Method,
-		Client: c.Client, User: strings.ToValidUTF8(c.User, "?"), Request: c.Request, Member: member}
-}
-
-func pointOf(p *activity.Point) *holdfastpb.Point {
-	return &holdfastpb.Point{
-		Time: p.At.UnixMilli(), Revision: int64(p.Revision),
-		Ranges: p.Rates[activity.Ranges], Puts: p.Rates[activity.Puts], Deletes: p.Rates[activity.Deletes], Txns: p.Rates[activity.Txns],
-		Leases: p.Rates[activity.Leases], Events: p.Rates[activity.Events], Others: p.Rates[activity.Others],
-		ReadP50: p.ReadP50.Seconds(), ReadP99: p.ReadP99.Seconds(), WriteP50: p.WriteP50.Seconds(), WriteP99: p.WriteP99.Seconds(),
-		SyncP50: p.SyncP50.Seconds(), SyncP99: p.SyncP99.Seconds(), PeerP99: p.PeerP99.Seconds(), Errors: p.Errors,
-		Processors: p.Processors, Memory: p.Memory, Watchers: p.Watchers, Disk: p.Disk, Live: p.Live, DiskFree: p.DiskFree,
-	}
 }

@@ -19,9 +19,9 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"holdfast/internal/api/access"
+	"holdfast/internal/api/callstats"
 	"holdfast/internal/api/requestmem"
 	"holdfast/internal/api/rpcerror"
-	"holdfast/internal/feature/diagnose/activity"
 	"holdfast/internal/lib/invariant"
 	"holdfast/internal/storage/store"
 )
@@ -43,7 +43,7 @@ type method struct {
 	request      protoreflect.MessageDescriptor // see requestType
 	freshness    access.Freshness               // of the users by which its policy denies a call
 	counts       counters
-	activityKind activity.Kind // the kind of its requests
+	stats        *callstats.Method
 	requestTimes requestTimes
 	times        prometheus.Observer // durations of its calls; nil without --metrics=extensive
 }
@@ -56,10 +56,10 @@ func (s *Server) endCall(ctx context.Context, m *method, start time.Time, err er
 		m.times.Observe(time.Since(start).Seconds())
 	}
 	if m.Operation != "" && err == nil {
-		s.reportOperation(ctx, m, decoded)
+		s.stats.ReportOperation(ctx, m.Operation, decoded)
 	}
 	if decoded != nil && err == nil {
-		s.reportAccess(ctx, decoded)
+		s.stats.ReportAccess(ctx, decoded)
 	}
 	s.auditRefusal(ctx, m, err, request, decoded)
 }
@@ -86,8 +86,9 @@ func (s *Server) wrapUnary(m *method, srv any, generated grpc.MethodHandler) grp
 			}
 			s.endCall(ctx, m, start, err, request.data, request.decoded)
 			size, count := a.size()
-			s.timeCall(ctx, m, finishedCall{start: start, err: err, request: request.data, bytes: size, count: count,
-				readOnly: m.name == "Txn" && s.onlyReads(request.data, a), login: s.loginOf(request.decoded)})
+			s.timeCall(ctx, m, callstats.Call{Start: start, Err: err, Request: request.data,
+				Bytes: size, Count: count,
+				ReadOnly: m.name == "Txn" && s.onlyReads(request.data, a), Login: s.stats.LoginOf(request.decoded)})
 			request.claim.Close()
 		}()
 		if m.unary != nil {

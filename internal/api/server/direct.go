@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"holdfast/internal/api/access"
+	"holdfast/internal/api/callstats"
 	"holdfast/internal/api/grpcserver"
 	"holdfast/internal/api/renewal"
 	"holdfast/internal/api/requestmem"
@@ -79,7 +80,7 @@ func (p *directCall) Canceled() bool { return p.call.Cancelled() }
 // OnResult answers the call with the state machine's reply. alone means that no other answers are expected soon.
 // ErrFenced means that a migration stops writes: until it is undone (a fence), or briefly during a failback (a hold).
 func (p *directCall) OnResult(reply machine.Reply, err error, alone bool) {
-	p.s.sampleEffect(p.call.Context(), p.m.name, p.call.Request(), &reply)
+	p.s.stats.SampleEffect(p.call.Context(), p.m.name, p.call.Request(), &reply)
 	switch {
 	case err != nil:
 		p.fail(rpcerror.ProposalFailed(err))
@@ -154,7 +155,7 @@ func (p *directCall) fail(err error) {
 func (p *directCall) finish(err error, size int, count int64) {
 	p.s.endCall(p.call.Context(), p.m, p.start, err, p.call.Request(), nil)
 	p.s.timeCall(p.call.Context(), p.m,
-		finishedCall{start: p.start, err: err, request: p.call.Request(), bytes: size, count: count})
+		callstats.Call{Start: p.start, Err: err, Request: p.call.Request(), Bytes: size, Count: count})
 	p.claim.Close()
 }
 

@@ -147,7 +147,7 @@ func (s *Server) compact(ctx context.Context, request []byte) (*answer, error) {
 	if err != nil {
 		return nil, err
 	}
-	s.reportCompaction(ctx, c.Revision)
+	s.stats.ReportCompaction(ctx, c.Revision)
 	if c.Physical {
 		if err := s.node.WaitCompacted(ctx, c.Revision); err != nil {
 			return nil, s.readFailed(err)

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 
+	dto "github.com/prometheus/client_model/go"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
@@ -173,4 +174,14 @@ func (m *maintenanceServer) HashKV(ctx context.Context, r *pb.HashKVRequest) (*p
 		CompactRevision: int64(h.Compacted),
 		HashRevision:    int64(h.Revision),
 	}, nil
+}
+
+// recordFindings lets the doctor examine the status, and the metrics that were gathered for a period anyway.
+func (m *maintenanceServer) recordFindings(metrics []*dto.MetricFamily) {
+	if m.s.o.Findings == nil {
+		return
+	}
+	if status, err := m.Status(context.Background(), nil); err == nil {
+		m.s.o.Record.SetFindings(m.s.o.Findings(status, metrics))
+	}
 }

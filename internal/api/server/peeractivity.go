@@ -9,55 +9,21 @@ import (
 	"sync"
 	"time"
 
+	"holdfast/internal/api/callstats"
 	"holdfast/internal/cluster/node"
-	"holdfast/internal/feature/diagnose/activity"
 	"holdfast/internal/state/member"
 )
-
-// activityReport holds a member's recent reads and slow calls. It is sent to other members as JSON.
-type activityReport struct {
-	Reads   []busyRead
-	Seconds float64 // the period that Reads covers
-	Slowest []activity.Call
-	Now     *activity.Point // nil before there is one
-}
-
-// busyRead is an interval of keys with the number of times that it was read.
-type busyRead struct {
-	Key, End []byte // as in a RangeRequest
-	Times    int64
-}
-
-// report returns this member's recent load for Browse.Busiest: how often each key range was read in the last few
-// minutes, the slowest calls, and the latest sample of its request rates and resource use.
-func (r *activityRecorder) report() activityReport {
-	windowStart, _ := r.windowStart()
-	samples := r.reads.Since(windowStart)
-	// Reads are sampled: each sample stands for Weight reads. Add them up by key range.
-	type interval struct{ key, end string }
-	readCounts := map[interval]float64{}
-	for _, read := range samples {
-		key, end := read.Interval.Wire()
-		readCounts[interval{string(key), string(end)}] += read.Weight
-	}
-	result := activityReport{Seconds: max(time.Since(windowStart).Seconds(), 1), Slowest: r.slow.Calls()}
-	for keys, count := range readCounts {
-		result.Reads = append(result.Reads, busyRead{[]byte(keys.key), []byte(keys.end), int64(count + 0.5)})
-	}
-	result.Now = r.latest()
-	return result
-}
 
 // ActivityReport returns this member's report as JSON, for another member's fetchActivity (the peer call
 // node.CallBusy).
 func (s *Server) ActivityReport(context.Context) ([]byte, error) {
-	return json.Marshal(s.activity.report())
+	return json.Marshal(s.stats.Report())
 }
 
 // memberActivity is a member's report, or why there is none.
 type memberActivity struct {
 	member.Member
-	activityReport
+	callstats.Report
 	problem string
 }
 
@@ -90,7 +56,7 @@ func (b *browseServer) clusterActivity(ctx context.Context) ([]memberActivity, e
 	all := slices.Clone(o.members)
 	for i := range all {
 		if all[i].ID == b.s.node.MemberID() {
-			all[i].activityReport = b.s.activity.report()
+			all[i].Report = b.s.stats.Report()
 		}
 	}
 	return all, nil
@@ -111,7 +77,7 @@ func (b *browseServer) fetchActivity(ctx context.Context, members []member.Membe
 		asked.Go(func() {
 			report, err := b.s.o.CallPeer(ctx, m.ID, node.CallBusy, nil)
 			if err == nil {
-				err = json.Unmarshal(report, &all[i].activityReport)
+				err = json.Unmarshal(report, &all[i].Report)
 			}
 			if errors.Is(err, context.DeadlineExceeded) {
 				err = errors.New("it does not answer in time")

@@ -12,6 +12,7 @@ import (
 	"go.etcd.io/etcd/api/v3/authpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"holdfast/internal/api/callstats"
 	"holdfast/internal/feature/diagnose/activity"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/ident"
@@ -27,8 +28,11 @@ func TestBusiestOfAllMembers(t *testing.T) {
 		if to == 3 {
 			return nil, errors.New("it is away")
 		}
-		return json.Marshal(activityReport{
-			Reads:   []busyRead{{[]byte("x/hot"), nil, 600}, {[]byte("secret/"), []byte("secret0"), 6}},
+		return json.Marshal(callstats.Report{
+			Reads: []callstats.BusyRead{
+				{Key: []byte("x/hot"), Times: 600},
+				{Key: []byte("secret/"), End: []byte("secret0"), Times: 6},
+			},
 			Seconds: 60,
 			Slowest: []activity.Call{{Began: time.Now(), Took: time.Hour, Method: "/etcdserverpb.KV/Range", Request: method}},
 		})

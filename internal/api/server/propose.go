@@ -57,7 +57,7 @@ func proposeReply[R access.Proposable](ctx context.Context, s *Server, k command
 		case errors.Is(reply.Err, machine.ErrFenced) && awaitHold(ctx, s.node):
 			refused = reply.Err // also without effect, and the writes are allowed again
 		default:
-			s.sampleEffect(ctx, writeMethods[k], payload, &reply)
+			s.stats.SampleEffect(ctx, writeMethods[k], payload, &reply)
 			return reply, rpcerror.Outcome(reply, err)
 		}
 	}
@@ -106,4 +106,10 @@ func (s *Server) leaseKeys(id ident.LeaseID, yield func(key []byte) bool) {
 		_ = s.readFailed(err) // stops the member if the store is damaged
 		yield(nil)            // nobody may access this key, so the request is denied
 	}
+}
+
+// writeMethods names the methods whose commands add or delete keys.
+var writeMethods = map[command.Kind]string{
+	command.KindPut: "Put", command.KindDelete: "DeleteRange", command.KindTxn: "Txn",
+	command.KindLeaseRevoke: "LeaseRevoke",
 }

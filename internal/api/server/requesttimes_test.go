@@ -10,7 +10,9 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
 
+	"holdfast/internal/api/callstats"
 	"holdfast/internal/feature/diagnose/record"
+	"holdfast/internal/holdfastpb"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/machine"
 )
@@ -57,18 +59,19 @@ func TestSlowCallNamesUser(t *testing.T) {
 // BenchmarkRecordPut measures what the record and the request histogram add to a put, at 100,000 puts a second.
 func BenchmarkRecordPut(b *testing.B) {
 	s := New(newFakeNode(b), Options{})
-	m, ctx, last := s.byName["/etcdserverpb.KV/Put"], context.Background(), s.activity.totals()
+	m, ctx := s.byName["/etcdserverpb.KV/Put"], context.Background()
 	request := command.AppendPut(nil, &command.Put{Key: []byte("/a/b/00"), Value: make([]byte, 256)})
 	for i := 1; b.Loop(); i++ {
 		request[7], request[8] = byte(i), byte(i>>8)
-		s.sampleCall(ctx, m, &finishedCall{request: request, bytes: 30}, time.Millisecond)
-		s.sampleEffect(ctx, m.name, request, &machine.Reply{AddedKeys: 1, AddedBytes: 263})
+		s.stats.SampleCall(ctx, m.stats, &callstats.Call{Request: request, Bytes: 30}, time.Millisecond)
+		s.stats.SampleEffect(ctx, m.name, request, &machine.Reply{AddedKeys: 1, AddedBytes: 263})
 		m.requestTimes.observe(time.Millisecond, nil)
 		if i%100_000 == 0 {
 			s.o.Record.Calls.Tick()
 		}
 		if i%1_000_000 == 0 {
-			s.activity.endPeriod(&last, s.activity.totals(), record.Interval)
+			end := &holdfastpb.Point{Time: time.Now().UnixMilli()}
+			s.o.Record.AddPeriod(&holdfastpb.Period{Seconds: record.Interval.Seconds(), Point: end})
 		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
 	"holdfast/internal/api/access"
+	"holdfast/internal/api/callstats"
 	"holdfast/internal/api/grpcserver"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/invariant"
@@ -71,7 +72,8 @@ func (s *Server) newMethod(service, name, kind string, r Rule) *method {
 		request: requestType(service, name)}
 	// Of the methods that use the state, only those that a learner serves can do without a majority.
 	m.freshness = access.FreshnessFor(m.State && !m.Learner || s.needsMajority(m, nil))
-	m.activityKind = activityKind(service, name)
+	m.stats = s.stats.AddMethod(callstats.Method{Full: m.full, Service: service, Name: name,
+		Waits: m.waits, AsksAll: m.AsksAll, Started: &m.counts.started})
 	m.requestTimes.label = requestLabel(service, name)
 	s.methods, s.byName[m.full] = append(s.methods, m), m
 	return m

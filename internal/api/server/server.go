@@ -42,6 +42,7 @@ import (
 	grpchealth "google.golang.org/grpc/health"
 
 	"holdfast/internal/api/access"
+	"holdfast/internal/api/callstats"
 	"holdfast/internal/api/grpcserver"
 	"holdfast/internal/api/ports"
 	"holdfast/internal/api/renewal"
@@ -151,8 +152,8 @@ type Server struct {
 	refused       refusedCalls
 	monitor       *streamMonitor
 	requestMemory *requestmem.Budget   // the memory for requests
-	registry      *prometheus.Registry // o.Metrics, and the server's own series, which are too many for activity to gather
-	activity      activityRecorder
+	registry      *prometheus.Registry // o.Metrics, and the server's own series, which are too many for stats
+	stats         *callstats.Recorder
 	readTxnTimes  requestTimes
 
 	methods        []*method          // every registered RPC, in the order of registration
@@ -205,7 +206,10 @@ func New(n Node, o Options) *Server {
 	s.large.limiter = newBudgetLimiter(n.KV(), "large answers", lazyBytes, minLazyAnswers)
 	s.backups = newBudgetLimiter(n.KV(), "backups", transferBytes, minTransfers)
 	s.monitor = newStreamMonitor(s)
-	s.activity.init(s)
+	s.stats = callstats.New(n, callstats.Options{
+		Access: s.Access, Record: o.Record, Metrics: o.Metrics, Stopping: s.stopping,
+		Describe: describe, StreamLoads: s.monitor.streamLoads, Gathered: (&maintenanceServer{s: s}).recordFindings,
+	})
 	s.readTxnTimes.label = "ReadonlyTxn"
 	s.health = newHealthChecks(s)
 	s.registerServices()
@@ -246,7 +250,7 @@ func (s *Server) Register(r grpc.ServiceRegistrar) {
 
 // ServeKind is Ports.Serve. The first call also starts the statistics of requests.
 func (s *Server) ServeKind(l net.Listener, secure *tls.Config, plain bool, kind ports.Kind) error {
-	s.activity.start()
+	s.stats.Start()
 	return s.Ports.Serve(l, secure, plain, kind)
 }
 
@@ -257,7 +261,7 @@ func (s *Server) GracefulStop(ctx context.Context) {
 	s.stopOnce.Do(func() { close(s.stopping) })
 	s.Ports.GracefulStop(ctx)
 	s.large.stop()
-	s.activity.wait(ctx)
+	s.stats.Wait(ctx)
 }
 
 // currentHeader returns a response header with the current revision and term.

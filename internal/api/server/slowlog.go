@@ -8,31 +8,21 @@ import (
 
 	"go.uber.org/zap"
 
+	"holdfast/internal/api/callstats"
 	"holdfast/internal/lib/listener"
 	"holdfast/internal/state/command"
 )
 
-// finishedCall is a unary call that has ended.
-type finishedCall struct {
-	start    time.Time
-	err      error
-	request  []byte // nil for services other than KV and Lease, whose calls are logged without details
-	bytes    int    // of the answer
-	count    int64  // of its keys
-	login    string // the user that an Authenticate is for
-	readOnly bool   // it is a transaction that only reads
-}
-
 // timeCall records the duration of a call. It writes the log line "request stats" for a call that
 // took longer than --warning-unary-request-duration, and for every call at debug level. The line contains
 // keys and sizes, but never values.
-func (s *Server) timeCall(ctx context.Context, m *method, c finishedCall) {
-	took := time.Since(c.start)
-	s.activity.record(ctx, m, &c, took)
-	if c.readOnly {
-		s.readTxnTimes.observe(took, c.err)
+func (s *Server) timeCall(ctx context.Context, m *method, c callstats.Call) {
+	took := time.Since(c.Start)
+	s.stats.Count(ctx, m.stats, &c, took)
+	if c.ReadOnly {
+		s.readTxnTimes.observe(took, c.Err)
 	} else {
-		m.requestTimes.observe(took, c.err)
+		m.requestTimes.observe(took, c.Err)
 	}
 	level := zap.WarnLevel
 	if took <= s.o.Settings.WarningUnaryRequestDuration {
@@ -44,19 +34,19 @@ func (s *Server) timeCall(ctx context.Context, m *method, c finishedCall) {
 	}
 	remote := cmp.Or(listener.RemoteAddress(ctx), "No remote client info.")
 	requestSize, responseSize, responseCount := -1, -1, int64(-1)
-	if c.request != nil {
-		requestSize, responseSize, responseCount = len(c.request), c.bytes, c.count
+	if c.Request != nil {
+		requestSize, responseSize, responseCount = len(c.Request), c.Bytes, c.Count
 	}
 	entry.Write(
-		zap.Time("start time", c.start),
+		zap.Time("start time", c.Start),
 		zap.Duration("time spent", took),
 		zap.String("remote", remote),
 		zap.String("response type", m.full),
 		zap.Int("request size", requestSize),
 		zap.Int64("response count", responseCount),
 		zap.Int("response size", responseSize),
-		zap.String("request content", describe(m.name, c.request)),
-		zap.String("user", cmp.Or(c.login, s.Access.UserOf(ctx))),
+		zap.String("request content", describe(m.name, c.Request)),
+		zap.String("user", cmp.Or(c.Login, s.Access.UserOf(ctx))),
 	)
 }
 

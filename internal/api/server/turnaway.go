@@ -70,12 +70,9 @@ const shortFault = 2 * time.Second
 // one endpoint and a password could not return, because it must log in first.
 const relayTrial = 250 * time.Millisecond
 
-var (
-	// errTryAnother has clientv3 repeat the call at another member, even if it is a write.
-	errTryAnother = status.Error(codes.Unavailable, health.RefusalText)
-	// errStreamMoves ends a stream. clientv3 opens it again, which it does not after etcd's "no leader".
-	errStreamMoves = status.Error(codes.Unavailable, "etcdserver: this member is unhealthy; open the stream at another member")
-)
+// errStreamMoves ends a stream. clientv3 opens it again, which it does not after etcd's "no leader".
+var errStreamMoves = status.Error(codes.Unavailable,
+	"etcdserver: this member is unhealthy; open the stream at another member")
 
 func (m *method) callKind() callKind {
 	switch {
@@ -206,7 +203,7 @@ func (s *Server) refusal(ctx context.Context, state health.Verdict, logsIn bool)
 		// attempt would come here. After this refusal, gRPC itself tries the next endpoint, without a login.
 		grpcserver.RefuseStream(ctx)
 	}
-	return errTryAnother
+	return rpcerror.ErrTryAnother
 }
 
 // longLeaderless reports whether the member has had no leader for as long as etcd keeps streams open without one.

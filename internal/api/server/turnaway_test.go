@@ -21,6 +21,7 @@ import (
 
 	"holdfast/internal/api/jsonapi"
 	"holdfast/internal/api/ports"
+	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/cluster/health"
 	"holdfast/internal/config"
 	"holdfast/internal/lib/clientkind"
@@ -90,7 +91,8 @@ func TestUnhealthyRefusals(t *testing.T) {
 	_, address := serve(t, f, Options{Health: newHealthSwitch(alone).get})
 	conn := dial(t, address)
 	refused := func(method string, request proto.Message) bool {
-		return errors.Is(sendOne(t, asClientV3(timeout(t)), conn, method, request).RecvMsg(new(emptypb.Empty)), errTryAnother)
+		err := sendOne(t, asClientV3(timeout(t)), conn, method, request).RecvMsg(new(emptypb.Empty))
+		return errors.Is(err, rpcerror.ErrTryAnother)
 	}
 	linearizable, serializable := &pb.RangeRequest{Key: []byte("a")}, &pb.RangeRequest{Key: []byte("a"), Serializable: true}
 	requests := map[string][2]proto.Message{ // one that needs a majority, and one that does not
@@ -189,14 +191,14 @@ func TestUnhealthyWithoutLeader(t *testing.T) {
 	_, address := serve(t, f, Options{Health: newHealthSwitch(alone).get, Settings: config.Config{ElectionTimeout: time.Hour}})
 	conn := dial(t, address)
 	for since, want := range map[time.Duration][2]error{
-		2 * time.Hour: {errTryAnother, errTryAnother},
-		3 * time.Hour: {rpctypes.ErrGRPCNoLeader, errTryAnother},
+		2 * time.Hour: {rpcerror.ErrTryAnother, rpcerror.ErrTryAnother},
+		3 * time.Hour: {rpctypes.ErrGRPCNoLeader, rpcerror.ErrTryAnother},
 	} {
 		f.set(func(f *fakeNode) { f.mu.status.Leader, f.mu.status.Leaderless = 0, time.Now().Add(-since) })
 		_, required := pb.NewKVClient(conn).Put(clientv3.WithRequireLeader(asClientV3(timeout(t))), &pb.PutRequest{Key: []byte("a")})
 		_, plain := pb.NewKVClient(conn).Put(asClientV3(timeout(t)), &pb.PutRequest{Key: []byte("a")})
 		_, login := pb.NewAuthClient(conn).Authenticate(asClientV3(timeout(t)), &pb.AuthenticateRequest{Name: "a"})
-		if !errors.Is(required, want[0]) || !errors.Is(login, want[1]) || !errors.Is(plain, errTryAnother) {
+		if !errors.Is(required, want[0]) || !errors.Is(login, want[1]) || !errors.Is(plain, rpcerror.ErrTryAnother) {
 			t.Errorf("after %v: a put that requires a leader: %v; a login: %v; a put: %v", since, required, login, plain)
 		}
 	}
@@ -255,7 +257,7 @@ func TestFullDiskEndsWatches(t *testing.T) {
 		defer cancel()
 		began := time.Now()
 		_, err := pb.NewKVClient(dial(t, address)).Put(ctx, &pb.PutRequest{Key: []byte("a")})
-		if !errors.Is(err, errTryAnother) || time.Since(began) < 7*time.Second {
+		if !errors.Is(err, rpcerror.ErrTryAnother) || time.Since(began) < 7*time.Second {
 			t.Errorf("a put after %v: %v", time.Since(began), err)
 		}
 		err = sendOne(t, ctx, dial(t, address), pb.Watch_Watch_FullMethodName, encoded(nil)).RecvMsg(new(emptypb.Empty))
@@ -270,7 +272,7 @@ func TestReturningKeepAliveStays(t *testing.T) {
 	memnet.Virtual(t, func(t *testing.T) {
 		_, address := serve(t, newFakeNode(t).execute(), Options{Health: newHealthSwitch(alone).get})
 		conn := dial(t, address)
-		for i, want := range []error{errTryAnother, errTryAnother, errTryAnother, nil} {
+		for i, want := range []error{rpcerror.ErrTryAnother, rpcerror.ErrTryAnother, rpcerror.ErrTryAnother, nil} {
 			stream := sendOne(t, asClientV3(t.Context()), conn, pb.Lease_LeaseKeepAlive_FullMethodName, &pb.LeaseKeepAliveRequest{ID: 1})
 			if err := stream.RecvMsg(new(emptypb.Empty)); !errors.Is(err, want) {
 				t.Errorf("attempt %d: %v", i, err)

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"holdfast/internal/api/access"
+	"holdfast/internal/api/callstats"
 	"holdfast/internal/api/grpcserver"
 	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/cluster/watch"
@@ -257,7 +258,7 @@ func (w *watchCall) createWatch(f access.Freshness, r *pb.WatchCreateRequest) er
 		return err
 	default:
 		w.s.auditRefusal(ctx, &method{name: "Watch"}, err, nil, r)
-		w.s.countFailure(ctx, w.m, &finishedCall{err: err})
+		w.s.stats.CountFailure(ctx, w.m.stats, &callstats.Call{Err: err})
 		w.stream.Reject(err.Error())
 	}
 	return nil

@@ -1,4 +1,4 @@
-package server
+package callstats
 
 import (
 	"time"
@@ -24,20 +24,20 @@ type totals struct {
 
 // totals reads the member's counters and gauges. The difference of two results gives the rates and latencies between
 // them.
-func (r *activityRecorder) totals() totals {
+func (r *Recorder) totals() totals {
 	t := totals{at: time.Now(), roundTrips: map[string]*dto.Histogram{}}
 	for kind := range activity.Kinds {
 		t.times[kind], t.errors[kind] = r.times[kind].Snapshot(), r.errors[kind].Load()
 	}
-	for _, m := range r.s.methods {
-		t.requests[m.activityKind] += m.counts.started.Load()
+	for _, m := range r.methods {
+		t.requests[m.kind] += m.Started.Load()
 	}
-	watch := r.s.node.Watch().Counts()
+	watch := r.node.Watch().Counts()
 	t.requests[activity.Events] = uint64(watch.Sent)
-	t.now = activity.Point{At: t.at, Revision: r.s.node.KV().Revision(), Watchers: watch.Watchers}
-	sizes := r.s.node.Sizes()
+	t.now = activity.Point{At: t.at, Revision: r.node.KV().Revision(), Watchers: watch.Watchers}
+	sizes := r.node.Sizes()
 	t.now.Disk, t.now.Live = sizes.Disk, sizes.Live
-	t.families, _ = r.s.o.Metrics.Gather() // a partial result is used
+	t.families, _ = r.o.Metrics.Gather() // a partial result is used
 	for _, f := range t.families {
 		if len(f.Metric) == 0 {
 			continue
