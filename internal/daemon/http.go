@@ -48,6 +48,7 @@ func (m *Member) addHTTPHandlers() error {
 		Cluster:      m.summary,
 		Launch:       m.startCommand,
 		Repair:       m.repair,
+		Times:        m.core.Times(),
 	})
 	handle := m.server.Ports.API.Handle
 	if len(c.ListenConsoleURLs) > 0 {

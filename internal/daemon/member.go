@@ -25,6 +25,7 @@ import (
 
 	"holdfast/internal/api/access"
 	"holdfast/internal/api/jsonapi"
+	"holdfast/internal/api/own"
 	"holdfast/internal/api/server"
 	"holdfast/internal/cluster/discovery"
 	"holdfast/internal/cluster/node"
@@ -116,6 +117,7 @@ type Member struct {
 	core      *wiring.Member       // everything below the server
 	node      *node.Node           // the node of core
 	server    *server.Server
+	services  own.Services
 
 	// What the start has found out while it opened the data directory.
 	bootstrapped    bool   // this start has created the member in an empty directory
@@ -382,16 +384,11 @@ func (m *Member) serveClients() error {
 	}
 	m.server = server.New(m.serverNode(), server.Options{
 		Settings:       m.config,
+		Extend:         m.registerOwnServices,
 		KeepsClients:   !c.TurnClientsAway,
-		Integrity:      m.core.Guard(),
-		Purge:          m.core.Purge,
-		Source:         m.follower,
 		RequireVersion: m.core.Versions().Require,
-		VersionStatus:  m.core.Versions().Status,
 		Audit:          m.core.Audit(),
 		Record:         m.record,
-		Archive:        m.core.History(),
-		Times:          m.core.Times(),
 		Writers:        m.node.Writers,
 		Linked:         m.node.Peers.Linked,
 		Logger:         m.logger.Named("server"),
@@ -405,23 +402,21 @@ func (m *Member) serveClients() error {
 		MinLeaseTTL:    minLeaseTTL(c),
 		QuotaBytes:     quota,
 
-		Snapshot:     m.snapshots(),
-		CallPeer:     m.callPeer,
-		Overview:     m.overview,
-		ArchiveKeys:  m.core.ArchiveEncryption,
-		RepairMember: m.repair,
-		Listed:       m.listedMembers,
+		Snapshot: m.snapshots(),
+		CallPeer: m.callPeer,
 
 		WrapHTTP: jsonapi.NewOrigins(c.CORS, ownHosts(c)).Wrap,
 
 		Fail: m.node.Fail,
 	})
 	m.node.Peers.HandleCall(node.CallReport, func(ctx context.Context, _ string, _ []byte) ([]byte, error) { return m.report(ctx) })
-	m.node.Peers.HandleCall(node.CallRecord, m.server.RecordForPeer)
+	m.node.Peers.HandleCall(node.CallRecord, m.services.Browse.RecordForPeer)
 	m.node.Peers.HandleCall(node.CallRenew, m.server.Renewer.RenewForPeer)
 	m.node.Peers.HandleCall(node.CallAssure, m.server.Renewer.AssureForPeer)
 	m.node.Peers.HandleCall(node.CallMayRenew, m.server.MayRenewForPeer)
-	m.node.Peers.HandleCall(node.CallBusy, func(ctx context.Context, _ string, _ []byte) ([]byte, error) { return m.server.ActivityReport(ctx) })
+	m.node.Peers.HandleCall(node.CallBusy, func(ctx context.Context, _ string, _ []byte) ([]byte, error) {
+		return m.services.Browse.ActivityReport(ctx)
+	})
 	m.node.Peers.HandleCall(node.CallRepair, func(ctx context.Context, _ string, _ []byte) ([]byte, error) {
 		return nil, m.repair(ctx, uint64(m.node.MemberID()))
 	})

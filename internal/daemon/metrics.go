@@ -27,7 +27,7 @@ func (m *Member) reportFacts(r metric.Report, quota int64) {
 	r.Gauge("etcd_disk_defrag_inflight", "Whether a defragmentation is running: always 0, because none is needed.", 0)
 	backup := 0.0
 	last, _, _ := m.node.Snapshots.LastBackup(false) // without a backup, last is zero and BackupTime finds nothing
-	if at, ok := m.server.BackupTime(last.Mark); ok {
+	if at, ok := m.services.Cluster.BackupTime(last.Mark); ok {
 		backup = float64(at.UnixMilli()) / 1000
 	}
 	r.Gauge("holdfast_backup_time_seconds",

@@ -11,7 +11,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
-	"holdfast/internal/api/server"
+	"holdfast/internal/api/own/clusterapi"
+	"holdfast/internal/api/own/overviewapi"
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/cluster/transport"
 	"holdfast/internal/feature/diagnose/doctor"
@@ -91,7 +92,7 @@ func (m *Member) summary(ctx context.Context) (any, error) {
 }
 
 // report returns this member's status for the overview of the cluster, as a
-// server.Report in JSON.
+// overviewapi.Report in JSON.
 func (m *Member) report(ctx context.Context) ([]byte, error) {
 	state, last := m.node.Status(), m.node.Replica.Log().Last()
 	d := &holdfastpb.MemberDetails{LastIndex: uint64(last.Index), LastTerm: uint64(last.Term), HadLeader: state.HadLeader, Keys: m.keyReport(ctx)}
@@ -104,7 +105,7 @@ func (m *Member) report(ctx context.Context) ([]byte, error) {
 	for _, at := range backups {
 		d.BackupTimes = append(d.BackupTimes, at.Unix())
 	}
-	return m.server.Report(ctx, d)
+	return m.services.Overview.Report(ctx, d)
 }
 
 // shownCertificates describes the certificates that the member shows to clients and to peers.
@@ -144,7 +145,7 @@ func (m *Member) callPeer(ctx context.Context, to ident.MemberID, method string,
 // says why, for how long it has been silent, and whether it is connected
 // nevertheless.
 func (m *Member) reportOf(ctx context.Context, of member.Member) *holdfastpb.MemberReport {
-	r := &holdfastpb.MemberReport{Member: server.MemberMessage(of)}
+	r := &holdfastpb.MemberReport{Member: clusterapi.MemberMessage(of)}
 	begun := time.Now()
 	err := m.fetchReport(ctx, of.ID, r)
 	if err == nil {
@@ -178,7 +179,7 @@ func (m *Member) fetchReport(ctx context.Context, id ident.MemberID, into *holdf
 	if err != nil {
 		return err
 	}
-	var r server.Report
+	var r overviewapi.Report
 	var details *holdfastpb.MemberDetails
 	if err = json.Unmarshal(b, &r); err == nil && len(r.Details) > 0 {
 		details = new(holdfastpb.MemberDetails)

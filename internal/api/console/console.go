@@ -38,6 +38,7 @@ import (
 	"holdfast/internal/api/jsonapi"
 	"holdfast/internal/api/requestmem"
 	"holdfast/internal/api/server"
+	"holdfast/internal/cluster/revtime"
 	"holdfast/internal/lib/tlsconf"
 )
 
@@ -56,6 +57,8 @@ type Config struct {
 	Naming       tlsconf.Naming
 	// Write allows changes even if the cluster requires neither a user nor a certificate.
 	Write bool
+	// Times says when revisions were made.
+	Times *revtime.Index
 	// Cluster returns the status and the problems of the members, to be encoded as JSON.
 	Cluster func(context.Context) (any, error)
 	// Launch returns the command that starts a member with this name and these peer URLs, which was

@@ -10,6 +10,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"holdfast/internal/lib/ident"
 )
 
 // maxShownBytes is how much of a value a page gets. The whole is a download.
@@ -69,7 +71,7 @@ func (c *Console) showValue(_ http.ResponseWriter, r *http.Request, n *session) 
 		return nil, err
 	}
 	shown := newValue(found.Kvs[0], maxShownBytes, found.Header.Revision)
-	if at, ok := c.config.Server.MadeAt(found.Kvs[0].ModRevision); ok {
+	if at, ok := c.config.Times.MadeAt(ident.Revision(found.Kvs[0].ModRevision)); ok {
 		shown.Time = at.UnixMilli()
 	}
 	return shown, nil

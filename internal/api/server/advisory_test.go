@@ -30,7 +30,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"holdfast/internal/api/access"
-	"holdfast/internal/cluster/node"
 	"holdfast/internal/config"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/tlsconf"
@@ -269,16 +268,8 @@ func (w *world) call(ctx context.Context, m *method) error {
 // table has every registered RPC, with its policy, and no other. Each RPC refuses callers without
 // permission before it has any effect.
 func TestAdvisoryCVE_2026_33413_MethodsWithoutCheck(t *testing.T) {
-	w := newWorld(t, Options{
-		VersionStatus: func() (none node.VersionStatus) { return none },
-		ArchiveKeys: func(context.Context) (*holdfastpb.ArchiveKeysResponse, error) {
-			return &holdfastpb.ArchiveKeysResponse{}, nil
-		},
-		Overview: func(context.Context) (*holdfastpb.OverviewResponse, error) {
-			return &holdfastpb.OverviewResponse{}, nil
-		},
-	})
-	s := New(w.node, Options{})
+	w := newWorld(t, Options{})
+	s := w.server
 	for _, m := range s.methods {
 		if m.Policy == access.Denied {
 			t.Errorf("%s has no policy", m.full)
@@ -353,9 +344,10 @@ func TestAdvisoryCVE_2026_33413_MethodsWithoutCheck(t *testing.T) {
 func TestUnlistedMethodIsDenied(t *testing.T) {
 	w := newWorld(t, Options{})
 	for _, n := range []Node{w.node, newFakeNode(t)} {
-		s := New(n, Options{})
-		before := len(s.methods)
-		s.register(&holdfastpb.History_ServiceDesc, holdfastpb.UnimplementedHistoryServer{}, nil)
+		before := len(New(n, Options{}).methods)
+		s := New(n, Options{Extend: func(host *Host) {
+			host.Register(&holdfastpb.History_ServiceDesc, holdfastpb.UnimplementedHistoryServer{}, nil)
+		}})
 		if len(s.methods) == before {
 			t.Fatal("no method was registered")
 		}

@@ -6,17 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-	"time"
 
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"holdfast/internal/api/access"
 	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/feature/audit/auditlog"
-	"holdfast/internal/feature/audit/auditor"
-	"holdfast/internal/holdfastpb"
 	"holdfast/internal/state/changelog"
 	"holdfast/internal/state/command"
 )
@@ -145,33 +141,4 @@ func (s *Server) checkAuditable(k command.Kind) error {
 		return status.Error(codes.Unavailable, err.Error())
 	}
 	return nil
-}
-
-// Audit serves Cluster.Audit. It first sends the line count and hash chain (the mark) that the cluster has recorded for
-// each member's audit file, with which a client can verify the files. Then it streams this member's file.
-func (c *holdfastClusterServer) Audit(r *holdfastpb.AuditRequest, stream grpc.ServerStreamingServer[holdfastpb.AuditResponse]) error {
-	first := &holdfastpb.AuditResponse{Member: uint64(c.s.node.MemberID())}
-	for _, m := range c.s.o.Audit.Marks() {
-		first.Marks = append(first.Marks, &holdfastpb.AuditMark{Member: uint64(m.Member), Line: m.Lines, Chain: m.Chain})
-	}
-	if err := stream.Send(first); err != nil || r.OnlyMarks {
-		return err
-	}
-	var period auditlog.Period
-	if r.Since != 0 {
-		period.Since = time.UnixMilli(r.Since)
-	}
-	if r.Until != 0 {
-		period.Until = time.UnixMilli(r.Until)
-	}
-	err := c.s.o.Audit.Lines(stream.Context(), period, r.Follow, func(text []byte) error {
-		return stream.Send(&holdfastpb.AuditResponse{Lines: text})
-	})
-	if _, known := status.FromError(err); known {
-		return err
-	}
-	if errors.Is(err, auditor.ErrNoFile) {
-		return mistakeError{codes.NotFound, err.Error()}
-	}
-	return status.Error(codes.FailedPrecondition, err.Error())
 }

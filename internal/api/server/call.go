@@ -13,9 +13,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"holdfast/internal/api/access"
@@ -304,11 +302,6 @@ func (s *Server) stopAfterPanic(where string, p any) {
 	s.log.Error("stopping: a request handler panicked", zap.String("method", where), zap.Error(err),
 		zap.ByteString("stack", debug.Stack()))
 	s.o.Fail(err)
-}
-
-// unimplemented returns the error for a method that this version does not serve.
-func unimplemented(service, name string) error {
-	return status.Errorf(codes.Unimplemented, "this version of Holdfast does not serve %s/%s", service, name)
 }
 
 // readFailed is rpcerror.Status for a read. A read that finds damage in the store stops the member: damaged data

@@ -64,7 +64,7 @@ func (s *Server) readMembers(ctx context.Context, linearizable bool) ([]member.M
 
 // MemberAdd adds a member. This server chooses the member's ID before it proposes the change.
 func (c *clusterServer) MemberAdd(ctx context.Context, r *pb.MemberAddRequest) (*pb.MemberAddResponse, error) {
-	urls, err := peerURLs(r.PeerURLs)
+	urls, err := ParsePeerURLs(r.PeerURLs)
 	if err != nil {
 		return nil, err
 	}
@@ -97,7 +97,7 @@ func (c *clusterServer) MemberPromote(ctx context.Context, r *pb.MemberPromoteRe
 
 // MemberUpdate changes the peer URLs of a member.
 func (c *clusterServer) MemberUpdate(ctx context.Context, r *pb.MemberUpdateRequest) (*pb.MemberUpdateResponse, error) {
-	urls, err := peerURLs(r.PeerURLs)
+	urls, err := ParsePeerURLs(r.PeerURLs)
 	if err != nil {
 		return nil, err
 	}
@@ -155,9 +155,9 @@ func membersOf(body []byte) ([]*pb.Member, error) {
 	return list.Members, nil
 }
 
-// peerURLs returns the sorted peer URLs of a member, or etcd's refusal. There must be at least one, with a scheme that
-// members support. An HTTP URL must have a host with a port, and nothing after that.
-func peerURLs(list []string) ([]string, error) {
+// ParsePeerURLs returns the sorted peer URLs of a member, or etcd's refusal. There must be at least one, with a scheme
+// that members support. An HTTP URL must have a host with a port, and nothing after that.
+func ParsePeerURLs(list []string) ([]string, error) {
 	var urls []string
 	for _, text := range list {
 		u, err := url.Parse(strings.TrimSpace(text))

@@ -9,6 +9,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
+	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/state/command"
 )
 
@@ -35,7 +36,7 @@ func (m *maintenanceServer) Downgrade(ctx context.Context, r *pb.DowngradeReques
 		// As in etcd, cancelling without a downgrade is not an error.
 		change.Action = command.AlarmClear
 	default:
-		return nil, unimplemented("etcdserverpb.Maintenance", "Downgrade with action "+r.Action.String())
+		return nil, rpcerror.Unimplemented("etcdserverpb.Maintenance", "Downgrade with action "+r.Action.String())
 	}
 	if r.Action != pb.DowngradeRequest_VALIDATE {
 		if _, err := proposeReply(ctx, m.s, command.KindAlarm, &change, command.AppendAlarm(nil, &change)); err != nil {

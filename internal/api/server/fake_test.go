@@ -211,8 +211,7 @@ func serve(t testing.TB, n Node, o Options) (*Server, string) {
 		o.Fail = func(err error) { t.Errorf("the member was stopped: %v", err) }
 	}
 	o.Settings.GRPCServer = grpcServerName()
-	o.Integrity, _ = n.(Integrity)
-	s := New(n, o)
+	s := newWithOwn(n, o)
 	l, err := memnet.Listen(t, "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

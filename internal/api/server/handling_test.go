@@ -11,7 +11,8 @@ import (
 // there is none.
 func TestHandlingTimes(t *testing.T) {
 	for _, on := range []bool{true, false} {
-		s := New(newFakeNode(t), Options{Settings: config.Config{Metrics: map[bool]string{true: "extensive"}[on]}})
+		settings := config.Config{Metrics: map[bool]string{true: "extensive"}[on]}
+		s := newWithOwn(newFakeNode(t), Options{Settings: settings})
 		for _, m := range s.methods {
 			s.endCall(t.Context(), m, time.Now(), nil, nil, nil)
 		}

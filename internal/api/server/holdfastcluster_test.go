@@ -47,7 +47,7 @@ func TestChange(t *testing.T) {
 		"twice the same":       {{Op: command.RemoveMember, ID: 1}, {Op: command.PromoteMember, ID: 1}},
 		"no URL":               {{Op: command.AddVoter}},
 		"a URL too many":       {{Op: command.RemoveMember, ID: 1, PeerURLs: []string{"http://127.0.0.1:9"}}},
-		"too many steps":       make([]command.MemberStep, maxSteps+1),
+		"too many steps":       make([]command.MemberStep, 65),
 	} {
 		if _, err := ask(steps...); status.Code(err) != codes.InvalidArgument {
 			t.Errorf("%s: %v", name, err)

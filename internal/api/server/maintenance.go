@@ -76,7 +76,7 @@ func (m *maintenanceServer) Alarm(ctx context.Context, r *pb.AlarmRequest) (*pb.
 	case pb.AlarmRequest_ACTIVATE, pb.AlarmRequest_DEACTIVATE:
 		return m.changeAlarm(ctx, r)
 	default:
-		return nil, unimplemented("etcdserverpb.Maintenance", "Alarm with action "+r.Action.String())
+		return nil, rpcerror.Unimplemented("etcdserverpb.Maintenance", "Alarm with action "+r.Action.String())
 	}
 	if err := m.s.Access.ReadOwnIndex(ctx); err != nil {
 		return nil, m.s.readFailed(err)

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/lib/metric"
 )
 
@@ -20,25 +21,11 @@ type counters struct {
 	handled  [codes.Unauthenticated + 1]atomic.Uint64
 }
 
-// mistakeError is a caller's request for something that is not there, such as a past that is not kept. The caller gets
-// FailedPrecondition, as from earlier releases. Alerts take that code for a failure, so another is counted.
-type mistakeError struct {
-	counted codes.Code
-	text    string
-}
-
-func (e mistakeError) Error() string { return e.GRPCStatus().Err().Error() }
-
-// GRPCStatus returns what the caller gets.
-func (e mistakeError) GRPCStatus() *status.Status {
-	return status.New(codes.FailedPrecondition, e.text)
-}
-
 // done counts the end of a call.
 func (c *counters) done(err error) {
 	code := codes.OK
-	if mistake, ok := errors.AsType[mistakeError](err); ok {
-		code = mistake.counted
+	if mistake, ok := errors.AsType[rpcerror.Mistake](err); ok {
+		code = mistake.Counted
 	} else if err != nil {
 		if code = status.Code(err); code == codes.Unknown {
 			code = status.FromContextError(err).Code()

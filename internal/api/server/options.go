@@ -17,12 +17,8 @@ import (
 
 	"holdfast/internal/api/access"
 	"holdfast/internal/cluster/health"
-	"holdfast/internal/cluster/node"
-	"holdfast/internal/cluster/revtime"
 	"holdfast/internal/config"
-	"holdfast/internal/feature/audit/history"
 	"holdfast/internal/feature/diagnose/record"
-	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/throttle"
 	"holdfast/internal/lib/tlsconf"
@@ -33,6 +29,9 @@ type Options struct {
 	// Settings are those of the user: limits, timeouts and what is served. See config.Config.WithDefaults for zeros.
 	Settings config.Config
 
+	// Extend registers further services. New calls it once. If it is nil, only etcd's API is served.
+	Extend func(*Host)
+
 	Logger *zap.Logger // nil logs nothing
 	// Metrics are those of the other parts of the member. /metrics shows them with the server's own. It may be nil.
 	Metrics *prometheus.Registry
@@ -41,38 +40,19 @@ type Options struct {
 	Fail func(error)
 	// Linked is node.Peers.Linked, for /readyz?linked. It may be nil.
 	Linked func() bool
-	// Source is the cluster that this one follows; nil if there is none.
-	Source Source
 	// RequireVersion returns an error if the cluster has an older machine version (level of replicated features) than a
 	// request needs. Without it, no request can need one.
 	RequireVersion func(ctx context.Context, version uint32) error
-	// VersionStatus returns the machine version of the cluster and what its members support. It may be nil.
-	VersionStatus func() node.VersionStatus
 	// Health takes the place of Node.Verdict in tests. It may be nil.
 	Health func() (health.Verdict, <-chan struct{})
 	// KeepsClients makes an unhealthy member treat all clients as etcd does.
 	KeepsClients bool
-	// Integrity reports whether the member's state is right, and repairs it.
-	Integrity Integrity
-	// Purge removes compacted values from the member's files. It also returns a sentence for each thing
-	// that may still hold them. It may be nil.
-	Purge func(context.Context) (node.Purged, []string, error)
-	// Overview returns what the member knows about the health of the cluster. It may be nil.
-	Overview func(context.Context) (*holdfastpb.OverviewResponse, error)
-	// ArchiveKeys reads which master keys open the timelines of the archive. It may be nil.
-	ArchiveKeys func(context.Context) (*holdfastpb.ArchiveKeysResponse, error)
-	// RepairMember makes another member in quarantine fetch its state again. It may be nil.
-	RepairMember func(ctx context.Context, member uint64) error
-	// Listed returns the ids of the members that --peers has. It may be nil.
-	Listed func() []uint64
 	// CallPeer makes a peer call to another member; nil if there are no others.
 	CallPeer func(ctx context.Context, to ident.MemberID, method string, request []byte) ([]byte, error)
 	Writers  *throttle.Writers // large answers pause for them; nil means that nobody writes
 
-	Record  *record.Record   // of events and load; nil keeps the last hour in memory
-	Audit   Audit            // nil records nothing
-	Archive *history.Archive // history that the store has compacted; nil without an archive
-	Times   *revtime.Index   // when revisions were made; nil means unknown
+	Record *record.Record // of events and load; nil keeps the last hour in memory
+	Audit  Audit          // nil records nothing
 
 	// Findings returns the doctor's findings in the member's status and metrics, for the record. It may be nil.
 	Findings func(*pb.StatusResponse, []*dto.MetricFamily) map[string]string
@@ -99,7 +79,6 @@ type Options struct {
 func (o *Options) setDefaults() {
 	o.Logger = cmp.Or(o.Logger, zap.NewNop())
 	o.Metrics = cmp.Or(o.Metrics, prometheus.NewRegistry())
-	o.Times = cmp.Or(o.Times, new(revtime.Index))
 	o.Record = cmp.Or(o.Record, record.New(o.Settings.Name))
 	if o.Audit == nil {
 		o.Audit = noAudit{}

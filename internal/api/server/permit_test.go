@@ -56,7 +56,7 @@ var losses = map[string]func(w *world, role string) error{
 // Every stream and every waiting call in the table of RPCs ends when its caller loses the right to
 // it, even while the client reads nothing. It survives the end of its token and other changes.
 func TestAccessEnds(t *testing.T) {
-	s := New(newFakeNode(t), Options{})
+	s := newWithOwn(newFakeNode(t), Options{})
 	if !s.byName["/v3lockpb.Lock/Lock"].waits || !s.byName["/v3electionpb.Election/Campaign"].waits {
 		t.Error("Lock and Campaign wait for other clients")
 	}
@@ -88,7 +88,7 @@ func accessEnds(t *testing.T, m *method, lose func(*world, string) error) {
 	}
 	_, err := w.kv.Put(w.as("root"), &pb.PutRequest{Key: []byte("a/1")}) // holds the lock and leads the election
 	w.allowed("put", err)
-	s := New(slowBackups{w.node}, Options{Snapshot: func(ctx context.Context) (SnapshotFile, error) {
+	s := newWithOwn(slowBackups{w.node}, Options{Snapshot: func(ctx context.Context) (SnapshotFile, error) {
 		<-ctx.Done()
 		return nil, ctx.Err()
 	}})
@@ -185,7 +185,7 @@ func TestPermitEndsWithEnabling(t *testing.T) {
 	w := newWorld(t, Options{})
 	_, err := w.auth.AuthDisable(w.as("root"), &pb.AuthDisableRequest{})
 	w.allowed("disable", err)
-	p, err := New(w.node, Options{}).Access.PermitReading(timeout(t), []byte("a"), nil)
+	p, err := newWithOwn(w.node, Options{}).Access.PermitReading(timeout(t), []byte("a"), nil)
 	if err != nil {
 		t.Fatal(err)
 	}

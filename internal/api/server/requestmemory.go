@@ -89,7 +89,7 @@ func (s *Server) receive(ctx context.Context, m *method, read func(any) error, v
 	}
 	m.counts.received.Add(1)
 	if strings.HasPrefix(m.service, "holdfast.") {
-		return claim, rejectUnknownFields(cmp.Or(m.About, "the request"), messageOf(v))
+		return claim, rpcerror.RejectUnknownFields(cmp.Or(m.About, "the request"), messageOf(v))
 	}
 	return claim, nil
 }

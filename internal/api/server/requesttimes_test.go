@@ -27,8 +27,7 @@ func TestRequestTimes(t *testing.T) {
 	for _, took := range []time.Duration{2 * time.Millisecond, 2*time.Millisecond + 1, time.Minute} {
 		s.byName["/etcdserverpb.Auth/UserAdd"].requestTimes.observe(took, nil)
 	}
-	report, err := s.Report(timeout(t), nil)
-	metrics := strings.ReplaceAll(string(report), `\"`, `"`)
+	code, metrics := get(t, s, "/metrics")
 	for _, want := range []string{
 		`count{success="true",type="Put"} 1`,
 		`count{success="false",type="Put"} 1`,
@@ -38,7 +37,7 @@ func TestRequestTimes(t *testing.T) {
 		`sum{success="true",type="AuthUserAdd"} 60.004`,
 	} {
 		if !strings.Contains(metrics, "etcd_server_request_duration_seconds_"+want) {
-			t.Errorf("the metrics lack %s (%v)", want, err)
+			t.Errorf("the metrics lack %s (status %d)", want, code)
 		}
 	}
 }

@@ -8,7 +8,6 @@ import (
 	"holdfast/internal/api/access"
 	"holdfast/internal/api/callstats"
 	"holdfast/internal/api/grpcserver"
-	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/invariant"
 	"holdfast/internal/state/command"
 )
@@ -79,7 +78,7 @@ func (s *Server) newMethod(service, name, kind string, r Rule) *method {
 	return m
 }
 
-// registerServices registers all services. A new RPC needs a handler and a rule.
+// registerServices registers etcd's services, and then those of other packages. A new RPC needs a handler and a rule.
 func (s *Server) registerServices() {
 	s.register(&pb.KV_ServiceDesc, nil, Rules{
 		"Range":       {Policy: access.ByRequest, Learner: true, State: true, unary: s.rangeKeys, direct: directRange},
@@ -147,48 +146,15 @@ func (s *Server) registerServices() {
 		"RoleGrantPermission":  {Policy: access.Admin, Audited: true, State: true},
 		"RoleRevokePermission": {Policy: access.Admin, Audited: true, State: true},
 	})
-	s.register(&holdfastpb.Cluster_ServiceDesc, &holdfastClusterServer{s: s}, Rules{
-		"Change": {Policy: access.Admin, Majority: true, Audited: true, About: "the membership change",
-			Operation: "changed the membership"},
-		"Roles":  {Policy: access.AnyUser, Majority: true, About: "the request for the roles"},
-		"Repair": {Policy: access.Admin, Learner: true, Operation: "repaired a member"},
-		"Purge": {Policy: access.Admin, Learner: true, State: true,
-			Operation: "purged deleted values"},
-		"Backup":         {Policy: access.Admin, State: true, About: "the request for a backup"},
-		"ConfirmBackup":  {Policy: access.Admin, State: true, About: "the confirmation of a backup"},
-		"Audit":          {Policy: access.Admin, Learner: true, About: "the request for the audit file"},
-		"Hash":           {Policy: access.Admin, State: true},
-		"MachineVersion": {Policy: access.AnyUser, Learner: true},
-		"RaiseMachineVersion": {Policy: access.Admin, Majority: true, Audited: true,
-			Operation: `ran "upgrade finish"`}, // which may have had nothing to do
-	})
-	s.register(&holdfastpb.Overview_ServiceDesc, &overviewServer{s: s}, Rules{
-		"Get": {Policy: access.AnyUser, Learner: true, AsksAll: true,
-			About: "the request for the overview"},
-		"ArchiveKeys": {Policy: access.Admin, Learner: true, About: "the request for the keys of the archive"},
-		"GetWithoutQuorum": {Policy: access.Public, Learner: true, // it checks a password itself
-			About: "the request for the overview"},
-	})
-	s.register(&holdfastpb.Follow_ServiceDesc, &followServer{s: s}, Rules{
-		"State":    {Policy: access.AnyUser, Learner: true},
-		"Verify":   {Policy: access.Admin},
-		"Check":    {Policy: access.Admin},
-		"CutOver":  {Policy: access.Admin, Audited: true},
-		"Unfence":  {Policy: access.Admin, Audited: true},
-		"End":      {Policy: access.Admin, Audited: true},
-		"Hold":     {Policy: access.Admin, Audited: true},
-		"HandOver": {Policy: access.Admin, Audited: true},
-		"Release":  {Policy: access.Admin, Audited: true},
-		"Beside":   {Policy: access.Admin, Audited: true},
-	})
 	s.register(&healthpb.Health_ServiceDesc, s.grpcHealth, Rules{
 		"Check": {Policy: access.Public},
 		"Watch": {Policy: access.Public},
 		"List":  {Policy: access.Public},
 	})
 	registerLocks(s)
-	registerBrowse(s)
-	registerHistory(s)
+	if s.o.Extend != nil {
+		s.o.Extend(newHost(s))
+	}
 }
 
 // streamKind returns the metrics label grpc_type of a streaming method.

@@ -1,13 +1,17 @@
 package server
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"slices"
 	"strings"
 	"testing"
 
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
 	"holdfast/internal/api/access"
+	"holdfast/internal/state/changelog"
 )
 
 var policyNames = map[access.Policy]string{
@@ -39,7 +43,7 @@ func TestRulesAreAsListed(t *testing.T) {
 		t.Fatal(err)
 	}
 	listed := strings.Split(strings.TrimSpace(string(text)), "\n")
-	s := New(newFakeNode(t), Options{})
+	s := newWithOwn(newFakeNode(t), Options{})
 	for _, m := range s.methods {
 		line := ruleLine(s, m)
 		if i := slices.Index(listed, line); i >= 0 {
@@ -50,5 +54,51 @@ func TestRulesAreAsListed(t *testing.T) {
 	}
 	for _, line := range listed {
 		t.Errorf("no service registers: %s", line)
+	}
+}
+
+// notices is an Audit that keeps the methods of refused requests.
+type notices struct {
+	noAudit
+	methods []string
+}
+
+func (*notices) ChangelogEnabled() bool { return true }
+
+func (a *notices) Notice(n changelog.Notice) { a.methods = append(a.methods, n.Method) }
+
+// Browse and History register their own RPCs. A learner and a member in quarantine still refuse all but the listed
+// ones, and a denial is audited.
+func TestRulesOfBrowseAndHistory(t *testing.T) {
+	learner, corrupt, audit := newFakeNode(t), newFakeNode(t), new(notices)
+	learner.mu.status.Learner = true
+	corrupt.refusing = make(chan struct{})
+	close(corrupt.refusing)
+	guarded := newWithOwn(newWorld(t, Options{}).node, Options{Audit: audit})
+	for _, c := range []struct {
+		s       *Server
+		refusal error
+		others  string
+	}{
+		{newWithOwn(learner, Options{}), rpctypes.ErrGRPCNotSupportedForLearner,
+			"[Archive Busiest Events Figures Load]"},
+		{newWithOwn(corrupt, Options{}), rpctypes.ErrGRPCCorrupt, "[Archive Events Figures]"},
+		{guarded, rpctypes.ErrGRPCUserEmpty, "[]"},
+	} {
+		var others []string
+		for _, m := range c.s.methods {
+			if m.service != "holdfast.v1.Browse" && m.service != "holdfast.v1.History" {
+				continue
+			}
+			if err := callWithoutReading(timeout(t), c.s, m); !errors.Is(err, c.refusal) {
+				others = append(others, m.name)
+			}
+			if c.s == guarded && !slices.Contains(audit.methods, m.name) {
+				t.Errorf("the denial of %s is not audited", m.name)
+			}
+		}
+		if slices.Sort(others); fmt.Sprint(others) != c.others {
+			t.Errorf("%v are not refused with %q, want %s", others, c.refusal, c.others)
+		}
 	}
 }

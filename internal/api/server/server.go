@@ -1,12 +1,13 @@
 // Package server serves the etcd v3 API: gRPC, and JSON, health, version and metrics over HTTP, on the same listeners.
 // It holds no state of the store. It decodes, checks and authorises requests, passes them to the node, and encodes the
-// answers. Package ports accepts the connections.
+// answers. Package ports accepts the connections. Package own adds Holdfast's own services through a Host.
 //
 // Invariants:
 //
 //  1. The value that is checked and authorised is decoded from the bytes that go into the log, or those
 //     bytes are its encoding.
-//  2. Every RPC of etcd's eight services is registered. One that is not served answers Unimplemented.
+//  2. Every RPC of etcd's eight services is registered. One that is not served answers Unimplemented. An RPC
+//     without a Rule is denied, whichever package registers it.
 //  3. Every error of the store or the node reaches clients through the table of package rpcerror, with etcd's
 //     code and text.
 //  4. A handler that panics stops the member, and its call is never answered. No bytes from a socket
@@ -48,7 +49,6 @@ import (
 	"holdfast/internal/api/renewal"
 	"holdfast/internal/api/requestmem"
 	"holdfast/internal/cluster/health"
-	"holdfast/internal/cluster/integrity"
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/cluster/watch"
 	"holdfast/internal/lib/ident"
@@ -125,14 +125,6 @@ type Node interface {
 	ConfirmBackup(ctx context.Context, mark uint64) error
 }
 
-// Integrity guards the member's state. All methods may be called from any goroutine.
-type Integrity interface {
-	// Quarantine returns why the member refuses reads and writes. It is empty if the member serves them.
-	Quarantine() string
-	// Repair fetches the member's state from the other members, and ends the quarantine.
-	Repair(ctx context.Context) (integrity.Repaired, error)
-}
-
 // Server serves the API of one member. All methods may be called from any goroutine.
 type Server struct {
 	Ports   *ports.Set       // serves the connections
@@ -162,8 +154,6 @@ type Server struct {
 	unaryVersions  clientVersions
 	streamVersions clientVersions
 	streams        *listener.Limiter // limits streaming calls
-	backups        *listener.Limiter
-	browser        *browseServer
 	grpcHealth     *grpcHealth
 	health         *healthChecks
 	stopping       chan struct{} // closed when streams that would not end by themselves have to end
@@ -204,7 +194,6 @@ func New(n Node, o Options) *Server {
 	})
 	s.large = largeAnswers{s: s, work: o.Writers.Work(lazyThrottle), open: map[*lazyBody]struct{}{}}
 	s.large.limiter = newBudgetLimiter(n.KV(), "large answers", lazyBytes, minLazyAnswers)
-	s.backups = newBudgetLimiter(n.KV(), "backups", transferBytes, minTransfers)
 	s.monitor = newStreamMonitor(s)
 	s.stats = callstats.New(n, callstats.Options{
 		Access: s.Access, Record: o.Record, Metrics: o.Metrics, Stopping: s.stopping,

@@ -3,11 +3,13 @@ package server
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
 
 	dto "github.com/prometheus/client_model/go"
+	"go.etcd.io/etcd/api/v3/authpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
@@ -405,4 +407,24 @@ func TestPanicIsNeverAnswered(t *testing.T) {
 			t.Error("the call outlives its connection")
 		}
 	})
+}
+
+// LeaseTimeToLive returns each key once, below and above the size from which it measures them first.
+func TestKeysOfALargeLease(t *testing.T) {
+	w := newWorld(t, Options{}, permission(authpb.Permission_READ, "0", "5"))
+	leases, request := pb.NewLeaseClient(w.conn), &pb.LeaseTimeToLiveRequest{ID: 7, Keys: true}
+	_, err := leases.LeaseGrant(w.as("root"), &pb.LeaseGrantRequest{ID: 7, TTL: 1000})
+	w.allowed("grant", err)
+	var keys [][]byte
+	for i := range 6 {
+		keys = append(keys, fmt.Append(nil, i, strings.Repeat("k", largeBytes/4)))
+		_, err := w.kv.Put(w.as("root"), &pb.PutRequest{Key: keys[i], Lease: 7})
+		w.allowed("attach", err)
+		r, err := leases.LeaseTimeToLive(w.as("root"), request)
+		if err != nil || r.GrantedTTL != 1000 || !slices.EqualFunc(r.Keys, keys, slices.Equal) {
+			t.Fatalf("%d of %d keys: %v", len(r.GetKeys()), len(keys), err)
+		}
+	}
+	_, err = leases.LeaseTimeToLive(w.as("alice"), request)
+	w.denied("the last key", err, "permission denied")
 }

@@ -80,13 +80,6 @@ func (s *Server) sendChunk(stream grpc.ServerStream, chunk mvcc.Answer) (err err
 	return err
 }
 
-// A backup or a read of past keys holds a chunk and its encoding, up to transferBytes, for as long as its client does
-// not read. A server sends as many of each kind as would fit into the budget, and at least minTransfers.
-const (
-	transferBytes = 4 << 20
-	minTransfers  = 16
-)
-
 // newBudgetLimiter admits as many calls as fit into the answer budget if each takes these bytes,
 // but no fewer than least.
 func newBudgetLimiter(kv *mvcc.Store, what string, bytes, least int64) *listener.Limiter {

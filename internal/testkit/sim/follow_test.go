@@ -76,7 +76,8 @@ func newOrigin(t *testing.T, seed uint64) *origin {
 		t.Fatal(err)
 	}
 	m.StartTasks()
-	s := server.New(m.Node(), server.Options{Integrity: m.Guard(), Writers: m.Node().Writers, Fail: m.Node().Fail, MinLeaseTTL: 1,
+	s := server.New(m.Node(), server.Options{Extend: ownServices(m),
+		Writers: m.Node().Writers, Fail: m.Node().Fail, MinLeaseTTL: 1,
 		RequireVersion: m.Versions().Require, Settings: config.Config{ElectionTimeout: c.ElectionTimeout}})
 	o := &origin{t: t, member: m, conn: s.Local(), rng: rand.New(rand.NewPCG(seed, 11))}
 	o.ctx, o.end = context.WithCancel(context.Background())

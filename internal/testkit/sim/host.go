@@ -15,6 +15,8 @@ import (
 	"go.uber.org/zap/zapcore"
 	"google.golang.org/grpc"
 
+	"holdfast/internal/api/own"
+	"holdfast/internal/api/own/clusterapi"
 	"holdfast/internal/api/server"
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/cluster/survey"
@@ -317,7 +319,7 @@ func (l *life) run(c *config.Config) {
 	}
 	s := server.New(m.Node(), server.Options{
 		KeepsClients: !w.o.TurnAway,
-		Integrity:    m.Guard(),
+		Extend:       ownServices(m),
 		Writers:      m.Node().Writers,
 		Logger:       logger.Named("server"),
 		Fail:         m.Node().Fail,
@@ -332,6 +334,11 @@ func (l *life) run(c *config.Config) {
 	if w.o.Attend != nil {
 		l.work(func(ctx context.Context) { w.o.Attend(ctx, m) })
 	}
+}
+
+// ownServices returns server.Options.Extend for a member.
+func ownServices(m *wiring.Member) func(*server.Host) {
+	return func(h *server.Host) { own.Register(h, own.Options{Cluster: clusterapi.Options{Integrity: m.Guard()}}) }
 }
 
 // end ends a life without waiting for its goroutines.

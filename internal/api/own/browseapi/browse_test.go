@@ -1,29 +1,19 @@
-package server
+package browseapi_test
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
-	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
 	"go.etcd.io/etcd/api/v3/authpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"holdfast/internal/feature/diagnose/record"
+	"holdfast/internal/api/own/browseapi"
 	"holdfast/internal/holdfastpb"
-	"holdfast/internal/state/changelog"
-	"holdfast/internal/state/command"
-	"holdfast/internal/state/machine"
-	"holdfast/internal/testkit/memnet"
 )
 
 // level returns the final names of a level as text, as a user sees them.
@@ -56,7 +46,7 @@ func (w *world) level(user string, r *holdfastpb.LevelRequest) (names []string, 
 
 // A user sees and counts what he may read. Nothing tells him of other keys, not even that a page has more.
 func TestLevelShowsWhatOneMayRead(t *testing.T) {
-	w := newWorld(t, Options{}, permission(authpb.Permission_READ, "x/b", "x/d"), permission(authpb.Permission_WRITE, "x/", "x0"))
+	w := newWorld(t, permission(authpb.Permission_READ, "x/b", "x/d"), permission(authpb.Permission_WRITE, "x/", "x0"))
 	for _, key := range []string{"x/a/1", "x/b/1", "x/b/2", "x/c", "x/d/1"} {
 		if _, err := w.kv.Put(w.as("root"), &pb.PutRequest{Key: []byte(key), Value: []byte("v")}); err != nil {
 			t.Fatal(err)
@@ -83,12 +73,12 @@ func TestLevelShowsWhatOneMayRead(t *testing.T) {
 
 // Requests that cannot be answered are refused with a reason.
 func TestLevelRefuses(t *testing.T) {
-	w := newWorld(t, Options{})
+	w := newWorld(t)
 	for _, c := range []struct {
 		r    *holdfastpb.LevelRequest
 		want codes.Code
 	}{
-		{&holdfastpb.LevelRequest{Limit: maxNames + 1}, codes.InvalidArgument},
+		{&holdfastpb.LevelRequest{Limit: browseapi.MaxNames + 1}, codes.InvalidArgument},
 		{&holdfastpb.LevelRequest{Limit: -1}, codes.InvalidArgument},
 		{&holdfastpb.LevelRequest{Revision: -1}, codes.InvalidArgument},
 		{&holdfastpb.LevelRequest{Revision: 1 << 40}, codes.OutOfRange},
@@ -101,7 +91,7 @@ func TestLevelRefuses(t *testing.T) {
 
 // Search and Largest leave no trace of keys that the user may not read, and tell him no number of all keys.
 func TestSearchShowsWhatOneMayRead(t *testing.T) {
-	w := newWorld(t, Options{}, permission(authpb.Permission_READ, "x/b", "x/d"))
+	w := newWorld(t, permission(authpb.Permission_READ, "x/b", "x/d"))
 	for _, key := range []string{"x/a/Pod", "x/b/POD1", "x/b/pod2", "x/c", "x/e/pod"} {
 		if _, err := w.kv.Put(w.as("root"), &pb.PutRequest{Key: []byte(key), Value: []byte("v")}); err != nil {
 			t.Fatal(err)
@@ -165,7 +155,7 @@ func TestSearchShowsWhatOneMayRead(t *testing.T) {
 
 // Can answers root about everybody, and users about themselves.
 func TestCan(t *testing.T) {
-	w := newWorld(t, Options{}, permission(authpb.Permission_READ, "a", "c"), permission(authpb.Permission_READWRITE, "d", ""))
+	w := newWorld(t, permission(authpb.Permission_READ, "a", "c"), permission(authpb.Permission_READWRITE, "d", ""))
 	client := holdfastpb.NewBrowseClient(w.conn)
 	for _, c := range []struct {
 		caller, user, key, end string
@@ -195,91 +185,9 @@ func TestCan(t *testing.T) {
 	}
 }
 
-// Busiest tells what was written and read, to those who may read it; the slowest calls are for root alone.
-func TestBusiestShowsWhatOneMayRead(t *testing.T) {
-	w := newWorld(t, Options{}, permission(authpb.Permission_READ, "x/", "x0"))
-	for i := range 20 {
-		for _, key := range []string{"x/hot", "secret/1", fmt.Sprint("x/", i)} {
-			if _, err := w.kv.Put(w.as("root"), &pb.PutRequest{Key: []byte(key)}); err != nil {
-				t.Fatal(err)
-			}
-		}
-		if i >= 10 {
-			continue // of more than 24 reads in a second there is only a sample
-		}
-		if _, err := w.kv.Range(w.as("root"), &pb.RangeRequest{Key: []byte("secret/"), RangeEnd: []byte("secret0")}); err != nil {
-			t.Fatal(err)
-		}
-		if i == 0 {
-			continue
-		}
-		if _, err := w.kv.Range(w.as("alice"), &pb.RangeRequest{Key: []byte("x/hot")}); err != nil {
-			t.Fatal(err)
-		}
-	}
-	names := func(list []*holdfastpb.Busy) (names []string) {
-		for _, b := range list {
-			if b.Rate <= 0 {
-				t.Errorf("%s has the rate %v", b.Name, b.Rate)
-			}
-			names = append(names, string(b.Name))
-		}
-		return names
-	}
-	for user, want := range map[string]string{
-		"root":  "[x/ secret/1 x/hot] [secret/ x/hot] true",
-		"alice": "[x/ x/hot x/0] [x/hot] false",
-		"bob":   "[] [] false",
-	} {
-		r, err := holdfastpb.NewBrowseClient(w.conn).Busiest(w.as(user), &holdfastpb.BusiestRequest{Delimiter: []byte("/"), Limit: 3})
-		if err != nil {
-			t.Fatal(err)
-		}
-		if got := fmt.Sprint(names(r.Written), names(r.Read), len(r.Slowest) > 0); got != want {
-			t.Errorf("%s sees %s, want %s", user, got, want)
-		}
-	}
-}
-
-// A point has the rates and durations of the time since the point before.
-func TestFigures(t *testing.T) { memnet.Virtual(t, figures) }
-
-func figures(t *testing.T) {
-	f := newFakeNode(t)
-	registry := prometheus.NewRegistry()
-	syncs := prometheus.NewHistogram(prometheus.HistogramOpts{Name: "etcd_disk_wal_fsync_duration_seconds", Help: "Syncs.", Buckets: []float64{0.001, 0.002, 0.004}})
-	registry.MustRegister(syncs)
-	f.propose = func(context.Context, command.Command) (machine.Reply, error) {
-		time.Sleep(time.Millisecond)
-		return machine.Reply{Revision: 7}, nil
-	}
-	syncs.Observe(1)
-	_, address := serve(t, f, Options{Metrics: registry})
-	synctest.Wait() // the first period has begun
-	conn := dial(t, address)
-	for range 20 {
-		syncs.Observe(0.003)
-		if _, err := pb.NewKVClient(conn).Put(timeout(t), &pb.PutRequest{Key: []byte("a")}); err != nil {
-			t.Fatal(err)
-		}
-	}
-	time.Sleep(record.Interval)
-	r, err := holdfastpb.NewBrowseClient(conn).Figures(timeout(t), &holdfastpb.FiguresRequest{})
-	if err != nil || len(r.Points) != 1 || r.Seconds != 10 {
-		t.Fatalf("%v, %v", r, err)
-	}
-	p := r.Points[0]
-	if p.Puts != 2 || p.Ranges != 0 || p.Disk != 4096 {
-		t.Errorf("wrong rates or sizes: %v", p)
-	}
-	if p.WriteP99 <= 0 || p.ReadP50 != 0 || p.SyncP50 != 0.003 {
-		t.Errorf("wrong durations: %v", p)
-	}
-}
-
 // Queues shows who holds a lock and who waits, in their order, to those who may read their keys.
 func TestQueues(t *testing.T) {
-	w := newWorld(t, Options{}, permission(authpb.Permission_READ, "jobs", "jobt"))
+	w := newWorld(t, permission(authpb.Permission_READ, "jobs", "jobt"))
 	for i, key := range []string{"jobs/%x", "jobs/%x", "secret/%x", "jobs/other-%x"} {
 		lease, err := pb.NewLeaseClient(w.conn).LeaseGrant(w.as("root"), &pb.LeaseGrantRequest{ID: int64(0xff - i), TTL: 100})
 		if err != nil {
@@ -313,7 +221,7 @@ func TestQueues(t *testing.T) {
 
 // Pages of locks with long names are short, and together have every lock once.
 func TestQueuesWithLongNames(t *testing.T) {
-	w := newWorld(t, Options{})
+	w := newWorld(t)
 	const locks = 12
 	for i := range locks {
 		lease, err := pb.NewLeaseClient(w.conn).LeaseGrant(w.as("root"), &pb.LeaseGrantRequest{ID: int64(1 + i), TTL: 100})
@@ -338,50 +246,6 @@ func TestQueuesWithLongNames(t *testing.T) {
 		}
 		if more = r.More; more != (seen < locks) {
 			t.Fatalf("more is %v after %d locks", more, seen)
-		}
-	}
-}
-
-// notices is an Audit that keeps the methods of refused requests.
-type notices struct {
-	noAudit
-	methods []string
-}
-
-func (*notices) ChangelogEnabled() bool      { return true }
-func (a *notices) Notice(n changelog.Notice) { a.methods = append(a.methods, n.Method) }
-
-// Browse and History register their own RPCs. A learner and a member in quarantine still refuse all but the listed
-// ones, and a denial is audited.
-func TestRulesOfBrowseAndHistory(t *testing.T) {
-	learner, corrupt, audit := newFakeNode(t), newFakeNode(t), new(notices)
-	learner.mu.status.Learner = true
-	corrupt.refusing = make(chan struct{})
-	close(corrupt.refusing)
-	guarded := New(newWorld(t, Options{}).node, Options{Audit: audit})
-	for _, c := range []struct {
-		s       *Server
-		refusal error
-		others  string
-	}{
-		{New(learner, Options{}), rpctypes.ErrGRPCNotSupportedForLearner, "[Archive Busiest Events Figures Load]"},
-		{New(corrupt, Options{}), rpctypes.ErrGRPCCorrupt, "[Archive Events Figures]"},
-		{guarded, rpctypes.ErrGRPCUserEmpty, "[]"},
-	} {
-		var others []string
-		for _, m := range c.s.methods {
-			if m.service != "holdfast.v1.Browse" && m.service != "holdfast.v1.History" {
-				continue
-			}
-			if err := callWithoutReading(timeout(t), c.s, m); !errors.Is(err, c.refusal) {
-				others = append(others, m.name)
-			}
-			if c.s == guarded && !slices.Contains(audit.methods, m.name) {
-				t.Errorf("the denial of %s is not audited", m.name)
-			}
-		}
-		if slices.Sort(others); fmt.Sprint(others) != c.others {
-			t.Errorf("%v are not refused with %q, want %s", others, c.refusal, c.others)
 		}
 	}
 }

@@ -1,4 +1,4 @@
-package server
+package browseapi
 
 import (
 	"bytes"
@@ -26,7 +26,7 @@ const (
 )
 
 // Leases serves Browse.Leases: it lists a page of the leases that the caller may see and that match r.Text.
-func (b *browseServer) Leases(ctx context.Context, r *holdfastpb.LeasesRequest) (*holdfastpb.LeasesResponse, error) {
+func (b *Service) Leases(ctx context.Context, r *holdfastpb.LeasesRequest) (*holdfastpb.LeasesResponse, error) {
 	limit, err := limitOrDefault(r.Limit, defaultLeases)
 	switch _, known := holdfastpb.LeasesRequest_Order_name[int32(r.Order)]; {
 	case err != nil:
@@ -82,7 +82,7 @@ func (q *leaseSearch) find() ([]lease.Lease, error) {
 	seesAll := q.Readable.Cover(command.Interval{Shape: command.From, Start: []byte{0}})
 	var all []lease.Lease
 	err := lease.EachRecord(q.View.Snapshot(), func(l lease.Lease) error {
-		latest, _ := q.s.node.Leases().Get(l.ID) // the record may lack the last renewal
+		latest, _ := q.host.Node.Leases().Get(l.ID) // the record may lack the last renewal
 		l.Deadline = max(l.Deadline, latest.Deadline)
 		all = append(all, l)
 		return q.ctx.Err()
@@ -107,7 +107,7 @@ func (q *leaseSearch) find() ([]lease.Lease, error) {
 
 // describe returns a lease with some of its keys. Those that match the text come first.
 func (q *leaseSearch) describe(l lease.Lease) (*holdfastpb.LeaseSummary, error) {
-	one := &holdfastpb.LeaseSummary{Id: int64(l.ID), Ttl: l.TTL, Seconds: q.s.secondsLeft(l)}
+	one := &holdfastpb.LeaseSummary{Id: int64(l.ID), Ttl: l.TTL, Seconds: q.host.SecondsLeft(l)}
 	var matching, others [][]byte
 	err := lease.EachKey(q.View.DB(), q.View.Snapshot(), l.ID, func(key []byte) bool {
 		if q.Readable.Contain(string(key)) {

@@ -1,4 +1,7 @@
-package server
+// Package browseapi serves holdfast.v1.Browse. It shows the keys that a caller may read as a tree, split at a
+// delimiter. A name is a key or a prefix in that tree; its figures are its numbers of keys and bytes. It also shows
+// leases and locks, and the load and events of all members.
+package browseapi
 
 import (
 	"context"
@@ -11,29 +14,30 @@ import (
 
 	"holdfast/internal/api/access"
 	"holdfast/internal/api/rpcerror"
+	"holdfast/internal/api/server"
+	"holdfast/internal/cluster/revtime"
 	"holdfast/internal/feature/diagnose/keyspace"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/listener"
 	"holdfast/internal/state/auth"
-	"holdfast/internal/state/mvcc"
 )
 
-// browseServer serves holdfast.v1.Browse, which etcd does not have. It shows the keys that a caller may read as a tree,
-// split at a delimiter. A name is a key or a prefix in that tree; its figures are its numbers of keys and bytes.
-type browseServer struct {
+// Service has the handlers.
+type Service struct {
 	holdfastpb.UnimplementedBrowseServer
-	s     *Server
+	host  *server.Host
+	times *revtime.Index
 	slots *listener.Limiter // limits calls that read many keys
 	stats keyspace.StatsCache
 	peers activityCache
 }
 
-// registerBrowse adds the service to s.
-func registerBrowse(s *Server) {
+// Register adds the service to a server. times says when revisions were made.
+func Register(host *server.Host, times *revtime.Index) *Service {
 	slots := listener.NewLimiter("searches and counts of keys", "wait for some to finish, or cancel them", maxBrowses)
-	s.browser = &browseServer{s: s, slots: slots}
-	s.register(&holdfastpb.Browse_ServiceDesc, s.browser, Rules{
+	service := &Service{host: host, times: times, slots: slots}
+	host.Register(&holdfastpb.Browse_ServiceDesc, service, server.Rules{
 		"Level": {Policy: access.AnyUser, Learner: true, State: true,
 			About: "the request for a level of the key tree"},
 		"Search":  {Policy: access.AnyUser, Learner: true, State: true, About: "the search"},
@@ -48,6 +52,7 @@ func registerBrowse(s *Server) {
 		"Figures": {Policy: access.AnyUser, Learner: true, About: "the request for statistics"},
 		"Can":     {Policy: access.ByRequest, State: true, About: "the question"},
 	})
+	return service
 }
 
 // maxBrowses limits the calls that read many keys. They take turns, so more of them would only make each slower.
@@ -68,18 +73,19 @@ type readPoint struct {
 // browseCall is a call of the service that reads keys.
 type browseCall struct {
 	keyspace.Source
-	s   *Server
-	ctx context.Context
-	who access.Caller
+	host  *server.Host
+	times *revtime.Index
+	ctx   context.Context
+	who   access.Caller
 }
 
 // reauthorise must be called before anything that was read is sent. It refuses a caller whose
 // permissions have changed since the call began.
 func (b *browseCall) reauthorise() error {
-	if b.s.node.Auth().Snapshot() == b.who.Users {
+	if b.host.Node.Auth().Snapshot() == b.who.Users {
 		return nil
 	}
-	who, readable, err := b.s.Access.ReadableSpans(b.ctx)
+	who, readable, err := b.host.Access.ReadableSpans(b.ctx)
 	if err == nil && !slices.Equal(readable, b.Readable) {
 		err = auth.ErrPermissionDenied
 	}
@@ -93,41 +99,47 @@ func (b *browseCall) header() *holdfastpb.ResponseHeader {
 	if b.Revision > 0 {
 		revision = b.Revision
 	}
-	return b.s.holdfastHeader(revision)
+	return b.host.Header(revision)
 }
 
 // browse runs read on a view of the store as the caller may see it. read calls progress whenever the
 // client has received something. what names the response in the error for a client that stops reading.
-func (b *browseServer) browse(ctx context.Context, what string, at readPoint, read func(b *browseCall, progress func()) error) error {
+func (b *Service) browse(
+	ctx context.Context, what string, at readPoint, read func(b *browseCall, progress func()) error,
+) error {
 	if at.revision < 0 {
 		return status.Error(codes.InvalidArgument, "the revision must not be negative; 0 means the latest")
 	}
 	if !at.serializable {
-		if b.s.node.Status().Learner {
+		if b.host.Node.Status().Learner {
 			return rpctypes.ErrGRPCNotSupportedForLearner
 		}
-		if err := b.s.refuseRead(ctx); err != nil {
+		if err := b.host.RefuseRead(ctx); err != nil {
 			return err
 		}
 	}
-	view, err := b.s.openView(ctx, at.serializable, (*mvcc.Store).WholeView)
+	view, err := b.host.WholeView(ctx, at.serializable)
 	if err != nil {
 		return err
 	}
-	who, readable, err := b.s.Access.ReadableSpans(ctx) // after the view, so that the permissions are at least as new
+	// The permissions are read after the view, so that they are at least as new.
+	who, readable, err := b.host.Access.ReadableSpans(ctx)
 	if err != nil {
 		_ = view.Close()
 		return rpcerror.Status(err)
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	call := &browseCall{s: b.s, ctx: ctx, who: who, Source: keyspace.Source{
-		View: view, Revision: ident.Revision(at.revision), Readable: readable, Writers: b.s.o.Writers, Cache: &b.stats}}
-	return b.s.sendWithIdleTimeout(what, view.Close, func(progress func()) error { return read(call, progress) })
+	call := &browseCall{host: b.host, times: b.times, ctx: ctx, who: who, Source: keyspace.Source{
+		View: view, Revision: ident.Revision(at.revision), Readable: readable,
+		Writers: b.host.Writers, Cache: &b.stats}}
+	return b.host.SendWithIdleTimeout(what, view.Close, func(progress func()) error { return read(call, progress) })
 }
 
 // read is browse for a call that reads many keys, of which a member serves only some at a time.
-func (b *browseServer) read(ctx context.Context, what string, at readPoint, read func(b *browseCall, progress func()) error) error {
+func (b *Service) read(
+	ctx context.Context, what string, at readPoint, read func(b *browseCall, progress func()) error,
+) error {
 	releaseSlot, err := b.slots.Acquire(ctx)
 	if err != nil {
 		return err
@@ -139,7 +151,7 @@ func (b *browseServer) read(ctx context.Context, what string, at readPoint, read
 // Level serves Browse.Level, which shows the keys as a tree split at a delimiter. It sends a page of the keys and
 // prefixes directly below r.Prefix. With r.Figures it then counts the keys and bytes below each, and sends updated
 // entries.
-func (b *browseServer) Level(r *holdfastpb.LevelRequest, stream grpc.ServerStreamingServer[holdfastpb.LevelResponse]) error {
+func (b *Service) Level(r *holdfastpb.LevelRequest, stream grpc.ServerStreamingServer[holdfastpb.LevelResponse]) error {
 	limit, err := limitOrDefault(r.Limit, defaultNames)
 	if err != nil {
 		return err
@@ -175,7 +187,7 @@ func (b *browseCall) namesOf(names []keyspace.Name) []*holdfastpb.Name {
 	list := make([]*holdfastpb.Name, len(names))
 	for i, n := range names {
 		list[i] = &holdfastpb.Name{Name: n.Name, Below: n.IsPrefix, Keys: n.Keys, Bytes: n.Bytes, Changed: int64(n.Changed), Exact: n.Exact}
-		if at, ok := b.s.o.Times.MadeAt(n.Changed); ok {
+		if at, ok := b.times.MadeAt(n.Changed); ok {
 			list[i].Time = at.UnixMilli()
 		}
 	}

@@ -1,4 +1,4 @@
-package server
+package browseapi
 
 import (
 	"bytes"
@@ -28,7 +28,7 @@ const (
 // Queues serves Browse.Queues: it lists a page of locks and elections with their contenders. It finds the keys that the
 // recipes of the package clientv3/concurrency write, and the services Lock and Election: <name>/<lease in hexadecimal>,
 // with that lease.
-func (b *browseServer) Queues(ctx context.Context, r *holdfastpb.QueuesRequest) (*holdfastpb.QueuesResponse, error) {
+func (b *Service) Queues(ctx context.Context, r *holdfastpb.QueuesRequest) (*holdfastpb.QueuesResponse, error) {
 	limit, err := limitOrDefault(r.Limit, defaultQueues)
 	if err != nil {
 		return nil, err
@@ -114,11 +114,11 @@ func (b *browseCall) queue(name string, leases []ident.LeaseID) (*holdfastpb.Que
 		if err != nil {
 			return nil, err
 		}
-		l, _ := b.s.node.Leases().Get(id) // one that has ended since the view has no time left
+		l, _ := b.host.Node.Leases().Get(id) // one that has ended since the view has no time left
 		if walk.Seek(key) {
 			row := walk.Row()
 			queue.Contenders = append(queue.Contenders, &holdfastpb.Contender{
-				Lease: int64(id), Seconds: b.s.secondsLeft(l),
+				Lease: int64(id), Seconds: b.host.SecondsLeft(l),
 				Created: int64(row.Create), Value: bytes.Clone(row.Value()[:min(len(row.Value()), contenderValue)])})
 		}
 		err = cmp.Or(walk.Err(), walk.Close())

@@ -1,4 +1,4 @@
-package server
+package browseapi
 
 import (
 	"context"
@@ -10,9 +10,9 @@ import (
 	"holdfast/internal/holdfastpb"
 )
 
-// growth serves Overview.Get with only_growth. It looks at the last hour, and only at keys that the caller may read.
-func (b *browseServer) growth(ctx context.Context) (*holdfastpb.OverviewResponse, error) {
-	if b.s.refusesData() { // the rest of the overview is served in quarantine too
+// Growth serves Overview.Get with only_growth. It looks at the last hour, and only at keys that the caller may read.
+func (b *Service) Growth(ctx context.Context) (*holdfastpb.OverviewResponse, error) {
+	if b.host.RefusesData() { // the rest of the overview is served in quarantine too
 		return nil, rpctypes.ErrGRPCCorrupt
 	}
 	dominant := func(t *keyspace.Traffic) *holdfastpb.KeyGrowth {
@@ -22,7 +22,7 @@ func (b *browseServer) growth(ctx context.Context) (*holdfastpb.OverviewResponse
 	response := &holdfastpb.OverviewResponse{}
 	err := b.read(ctx, "growth of the keys", readPoint{serializable: true}, func(q *browseCall, _ func()) error {
 		// If the member does not remember that time, the revision is 0, and the whole history counts.
-		since, _, _ := b.s.o.Times.RevisionAt(time.Now().Add(-time.Hour))
+		since, _, _ := b.times.RevisionAt(time.Now().Add(-time.Hour))
 		live, stored, err := q.Growth(q.ctx, nil, since)
 		if err != nil {
 			return err

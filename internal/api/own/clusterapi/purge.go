@@ -1,4 +1,4 @@
-package server
+package clusterapi
 
 import (
 	"context"
@@ -13,12 +13,12 @@ import (
 
 // Purge serves Cluster.Purge: it removes compacted values from this member's files. The response names what may still
 // hold such values (Holders), and lists the members, since each has its own files.
-func (c *holdfastClusterServer) Purge(ctx context.Context, r *holdfastpb.PurgeRequest) (*holdfastpb.PurgeResponse, error) {
-	if c.s.o.Purge == nil {
+func (c *Service) Purge(ctx context.Context, r *holdfastpb.PurgeRequest) (*holdfastpb.PurgeResponse, error) {
+	if c.o.Purge == nil {
 		return nil, status.Error(codes.Unimplemented, "this server has no files to purge")
 	}
-	c.s.auditOperation(ctx, "Purge", "")
-	purged, holders, err := c.s.o.Purge(ctx)
+	c.host.AuditOperation(ctx, "Purge", "")
+	purged, holders, err := c.o.Purge(ctx)
 	switch {
 	case errors.Is(err, store.ErrNoRoom):
 		return nil, status.Error(codes.ResourceExhausted, err.Error())
@@ -27,12 +27,12 @@ func (c *holdfastClusterServer) Purge(ctx context.Context, r *holdfastpb.PurgeRe
 	case err != nil:
 		return nil, status.Error(codes.Unavailable, err.Error())
 	}
-	members, err := c.s.node.Members(ctx, false)
+	members, err := c.host.Node.Members(ctx, false)
 	if err != nil {
 		return nil, status.Error(codes.Unavailable, err.Error())
 	}
 	response := &holdfastpb.PurgeResponse{
-		Header:      c.s.holdfastHeader(c.s.node.KV().Revision()),
+		Header:      c.host.CurrentHeader(),
 		Compacted:   int64(purged.Compacted),
 		BytesBefore: purged.Before,
 		BytesAfter:  purged.After,

@@ -1,4 +1,4 @@
-package server
+package clusterapi
 
 import (
 	"context"
@@ -18,11 +18,13 @@ import (
 // Backup serves Cluster.Backup. It streams the whole store, or the changes since the earlier backup that r.Mark and
 // r.Revision identify. Only the first message describes the backup. It is refused if a migration has moved the data to
 // another cluster, and ends if the client stops reading.
-func (c *holdfastClusterServer) Backup(r *holdfastpb.BackupRequest, stream grpc.ServerStreamingServer[holdfastpb.BackupResponse]) error {
-	if err := c.s.moved(); err != nil {
+func (c *Service) Backup(
+	r *holdfastpb.BackupRequest, stream grpc.ServerStreamingServer[holdfastpb.BackupResponse],
+) error {
+	if err := c.host.Moved(); err != nil {
 		return err
 	}
-	releaseSlot, err := c.s.backups.Acquire(stream.Context())
+	releaseSlot, err := c.backups.Acquire(stream.Context())
 	if err != nil {
 		return err
 	}
@@ -33,17 +35,18 @@ func (c *holdfastClusterServer) Backup(r *holdfastpb.BackupRequest, stream grpc.
 	}
 	ctx, cancel := context.WithCancel(stream.Context())
 	defer cancel()
-	b, err := c.s.node.Backup(ctx, since, r.Confirms)
+	b, err := c.host.Node.Backup(ctx, since, r.Confirms)
 	if err != nil {
 		return rpcerror.ProposalFailed(err)
 	}
-	c.s.auditOperation(ctx, "Backup", "")
+	c.host.AuditOperation(ctx, "Backup", "")
 	if !r.Confirms {
-		c.s.reportBackup(ctx, b.Point.Mark, "began")
+		c.reportBackup(ctx, b.Point.Mark, "began")
 	}
-	return c.s.sendWithIdleTimeout("backup", b.Close, func(progress func()) error {
+	return c.host.SendWithIdleTimeout("backup", b.Close, func(progress func()) error {
 		next := &holdfastpb.BackupResponse{Mark: b.Point.Mark, Since: int64(b.Since), Compacted: int64(b.Compacted), Reason: b.Reason, Bytes: b.Size()}
-		next.Foreign, next.Encrypted = slices.DeleteFunc(r.Earlier, b.SameCluster), len(c.s.o.Settings.EncryptionKey) > 0
+		next.Foreign = slices.DeleteFunc(r.Earlier, b.SameCluster)
+		next.Encrypted = len(c.host.Settings.EncryptionKey) > 0
 		return b.Send(ctx, func(chunk []byte) error {
 			next.Chunk = chunk // Send encodes it before it returns
 			err := stream.Send(next)
@@ -55,25 +58,27 @@ func (c *holdfastClusterServer) Backup(r *holdfastpb.BackupRequest, stream grpc.
 }
 
 // ConfirmBackup serves Cluster.ConfirmBackup.
-func (c *holdfastClusterServer) ConfirmBackup(ctx context.Context, r *holdfastpb.ConfirmBackupRequest) (*holdfastpb.ConfirmBackupResponse, error) {
-	if err := c.s.node.ConfirmBackup(ctx, r.Mark); err != nil {
+func (c *Service) ConfirmBackup(
+	ctx context.Context, r *holdfastpb.ConfirmBackupRequest,
+) (*holdfastpb.ConfirmBackupResponse, error) {
+	if err := c.host.Node.ConfirmBackup(ctx, r.Mark); err != nil {
 		return nil, rpcerror.ProposalFailed(err)
 	}
-	c.s.reportBackup(ctx, r.Mark, "stored")
+	c.reportBackup(ctx, r.Mark, "stored")
 	return &holdfastpb.ConfirmBackupResponse{}, nil
 }
 
 // reportBackup records a backup that a client has confirmed to this member, or that an older client has asked it for.
-func (s *Server) reportBackup(ctx context.Context, mark uint64, verb string) {
-	s.o.Record.Report(event.Event{Kind: event.Backup, Subject: backupSubject(mark),
-		What: event.Textf("%s %s a backup through %v", s.stats.DescribeCaller(ctx), verb, s.node.MemberID())})
+func (c *Service) reportBackup(ctx context.Context, mark uint64, verb string) {
+	c.host.Record.Report(event.Event{Kind: event.Backup, Subject: backupSubject(mark),
+		What: event.Textf("%s %s a backup through %v", c.host.Stats.DescribeCaller(ctx), verb, c.host.Node.MemberID())})
 }
 
 func backupSubject(mark uint64) string { return fmt.Sprintf("backup %x", mark) }
 
 // BackupTime returns when the backup with a mark was stored. Only the member that was told knows that.
-func (s *Server) BackupTime(mark uint64) (at time.Time, ok bool) {
-	if times, last := s.o.Record.Backups(); last == backupSubject(mark) {
+func (c *Service) BackupTime(mark uint64) (at time.Time, ok bool) {
+	if times, last := c.host.Record.Backups(); last == backupSubject(mark) {
 		return times[len(times)-1], true
 	}
 	return at, false

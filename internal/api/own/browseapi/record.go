@@ -1,4 +1,4 @@
-package server
+package browseapi
 
 import (
 	"cmp"
@@ -41,7 +41,7 @@ func checkPeriod(since, until int64) error {
 }
 
 // Events serves Browse.Events.
-func (b *browseServer) Events(ctx context.Context, r *holdfastpb.EventsRequest) (*holdfastpb.EventsResponse, error) {
+func (b *Service) Events(ctx context.Context, r *holdfastpb.EventsRequest) (*holdfastpb.EventsResponse, error) {
 	if r.Limit < 0 || r.Limit > record.MaxEvents {
 		return nil, status.Errorf(codes.InvalidArgument, "the limit is %d, but must be from 0 to %d",
 			r.Limit, record.MaxEvents)
@@ -54,12 +54,12 @@ func (b *browseServer) Events(ctx context.Context, r *holdfastpb.EventsRequest) 
 		return nil, err
 	}
 	defer releaseSlot()
-	return b.s.story(ctx, r)
+	return b.Story(ctx, r)
 }
 
-// story merges the events of all members that answer.
-func (s *Server) story(ctx context.Context, r *holdfastpb.EventsRequest) (*holdfastpb.EventsResponse, error) {
-	members, err := s.membersByName(ctx)
+// Story merges the events of all members that answer. It does not check the caller.
+func (b *Service) Story(ctx context.Context, r *holdfastpb.EventsRequest) (*holdfastpb.EventsResponse, error) {
+	members, err := b.membersByName(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -68,18 +68,17 @@ func (s *Server) story(ctx context.Context, r *holdfastpb.EventsRequest) (*holdf
 	parts := make([]*holdfastpb.EventsResponse, len(members))
 	parallel.Each(members, func(i int, m member.Member) {
 		parts[i] = &holdfastpb.EventsResponse{}
-		if gaps := s.askRecord(ctx, m, "events", r, parts[i]); gaps != nil {
+		if gaps := b.askRecord(ctx, m, "events", r, parts[i]); gaps != nil {
 			parts[i].Gaps = gaps
 		}
 	})
 	story := record.Story(r, parts)
-	story.Header = s.holdfastHeader(s.node.KV().Revision())
+	story.Header = b.host.CurrentHeader()
 	return story, nil
 }
 
 // Load serves Browse.Load.
-func (b *browseServer) Load(ctx context.Context, r *holdfastpb.LoadRequest) (*holdfastpb.LoadResponse, error) {
-	s := b.s
+func (b *Service) Load(ctx context.Context, r *holdfastpb.LoadRequest) (*holdfastpb.LoadResponse, error) {
 	if err := completeLoadRequest(r); err != nil {
 		return nil, err
 	}
@@ -88,7 +87,7 @@ func (b *browseServer) Load(ctx context.Context, r *holdfastpb.LoadRequest) (*ho
 		return nil, err
 	}
 	defer releaseSlot()
-	members, err := s.membersByName(ctx)
+	members, err := b.membersByName(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -99,7 +98,7 @@ func (b *browseServer) Load(ctx context.Context, r *holdfastpb.LoadRequest) (*ho
 	parts := make([]*holdfastpb.LoadResponse, len(members))
 	parallel.Each(members, func(i int, m member.Member) {
 		parts[i] = &holdfastpb.LoadResponse{}
-		if gaps := s.askRecord(asking, m, "load", r, parts[i]); gaps != nil {
+		if gaps := b.askRecord(asking, m, "load", r, parts[i]); gaps != nil {
 			parts[i] = &holdfastpb.LoadResponse{Gaps: gaps,
 				Members: []*holdfastpb.MemberRecord{{Name: record.NameOf(m)}}}
 		}
@@ -107,7 +106,7 @@ func (b *browseServer) Load(ctx context.Context, r *holdfastpb.LoadRequest) (*ho
 			own.Id = uint64(m.ID)
 		}
 	})
-	who, readable, err := s.Access.ReadableSpans(ctx) // after the wait, so that the permissions are the latest
+	who, readable, err := b.host.Access.ReadableSpans(ctx) // after the wait, so that the permissions are the latest
 	if err != nil {
 		return nil, rpcerror.Status(err)
 	}
@@ -117,7 +116,7 @@ func (b *browseServer) Load(ctx context.Context, r *holdfastpb.LoadRequest) (*ho
 		}
 	}
 	response := record.MergeLoad(parts, int(r.Limit))
-	response.Header = s.holdfastHeader(s.node.KV().Revision())
+	response.Header = b.host.CurrentHeader()
 	return response, nil
 }
 
@@ -150,25 +149,25 @@ func restrictLoad(part *holdfastpb.LoadResponse, readable command.Spans) {
 }
 
 // membersByName returns the members as this one knows them, without a quorum.
-func (s *Server) membersByName(ctx context.Context) ([]member.Member, error) {
-	members, err := s.node.Members(ctx, false)
+func (b *Service) membersByName(ctx context.Context) ([]member.Member, error) {
+	members, err := b.host.Node.Members(ctx, false)
 	if err != nil {
-		return nil, s.readFailed(err)
+		return nil, b.host.ReadFailed(err)
 	}
 	byName := func(a, b member.Member) int { return cmp.Compare(a.Name, b.Name) }
 	return slices.SortedStableFunc(slices.Values(members), byName), nil
 }
 
 // askRecord fills response from the record of a member, which may be this one. If that fails, it returns the gap.
-func (s *Server) askRecord(ctx context.Context, m member.Member, part string,
+func (b *Service) askRecord(ctx context.Context, m member.Member, part string,
 	request, response proto.Message) []*holdfastpb.RecordGap {
 	encoded, err := proto.Marshal(request)
 	switch {
 	case err != nil:
-	case m.ID == s.node.MemberID():
-		encoded, err = s.RecordForPeer(ctx, part, encoded)
+	case m.ID == b.host.Node.MemberID():
+		encoded, err = b.RecordForPeer(ctx, part, encoded)
 	default:
-		encoded, err = s.o.CallPeer(ctx, m.ID, node.CallRecord+" "+part, encoded)
+		encoded, err = b.host.CallPeer(ctx, m.ID, node.CallRecord+" "+part, encoded)
 	}
 	if err == nil {
 		err = proto.Unmarshal(encoded, response)
@@ -184,20 +183,20 @@ func (s *Server) askRecord(ctx context.Context, m member.Member, part string,
 }
 
 // RecordForPeer serves the peer call node.CallRecord. The member that asks applies its client's permissions.
-func (s *Server) RecordForPeer(ctx context.Context, part string, request []byte) ([]byte, error) {
+func (b *Service) RecordForPeer(ctx context.Context, part string, request []byte) ([]byte, error) {
 	switch part {
 	case "events":
 		var r holdfastpb.EventsRequest
 		if err := proto.Unmarshal(request, &r); err != nil {
 			return nil, err
 		}
-		return proto.Marshal(s.o.Record.Events(ctx, &r))
+		return proto.Marshal(b.host.Record.Events(ctx, &r))
 	case "load":
 		var r holdfastpb.LoadRequest
 		if err := cmp.Or(proto.Unmarshal(request, &r), completeLoadRequest(&r)); err != nil {
 			return nil, err
 		}
-		return proto.Marshal(s.o.Record.Load(ctx, &r))
+		return proto.Marshal(b.host.Record.Load(ctx, &r))
 	}
 	return nil, fmt.Errorf("the record has no part %q", part)
 }

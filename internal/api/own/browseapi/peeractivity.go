@@ -1,4 +1,4 @@
-package server
+package browseapi
 
 import (
 	"cmp"
@@ -16,8 +16,8 @@ import (
 
 // ActivityReport returns this member's report as JSON, for another member's fetchActivity (the peer call
 // node.CallBusy).
-func (s *Server) ActivityReport(context.Context) ([]byte, error) {
-	return json.Marshal(s.stats.Report())
+func (b *Service) ActivityReport(context.Context) ([]byte, error) {
+	return json.Marshal(b.host.Stats.Report())
 }
 
 // memberActivity is a member's report, or why there is none.
@@ -41,22 +41,22 @@ const (
 
 // clusterActivity returns the recent reads, slow calls and load of all members, ordered by name. The reports of the
 // other members are cached for a moment; this member's is always fresh.
-func (b *browseServer) clusterActivity(ctx context.Context) ([]memberActivity, error) {
+func (b *Service) clusterActivity(ctx context.Context) ([]memberActivity, error) {
 	o := &b.peers
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if time.Since(o.at) > activityCacheTTL {
-		members, err := b.s.node.Members(ctx, false)
+		members, err := b.host.Node.Members(ctx, false)
 		if err != nil {
-			return nil, b.s.readFailed(err)
+			return nil, b.host.ReadFailed(err)
 		}
 		o.members = b.fetchActivity(context.WithoutCancel(ctx), members) // the next caller needs the answers too
 		o.at = time.Now()
 	}
 	all := slices.Clone(o.members)
 	for i := range all {
-		if all[i].ID == b.s.node.MemberID() {
-			all[i].Report = b.s.stats.Report()
+		if all[i].ID == b.host.Node.MemberID() {
+			all[i].Report = b.host.Stats.Report()
 		}
 	}
 	return all, nil
@@ -64,18 +64,18 @@ func (b *browseServer) clusterActivity(ctx context.Context) ([]memberActivity, e
 
 // fetchActivity asks all members but this one for their recent reads, slow calls and load, concurrently. The result has
 // an element for every member, ordered by name; its field problem says why a member gave no report.
-func (b *browseServer) fetchActivity(ctx context.Context, members []member.Member) []memberActivity {
+func (b *Service) fetchActivity(ctx context.Context, members []member.Member) []memberActivity {
 	ctx, cancel := context.WithTimeout(ctx, activityTimeout)
 	defer cancel()
 	all := make([]memberActivity, len(members))
 	var asked sync.WaitGroup
 	for i, m := range members {
 		all[i].Member = m
-		if m.ID == b.s.node.MemberID() {
+		if m.ID == b.host.Node.MemberID() {
 			continue
 		}
 		asked.Go(func() {
-			report, err := b.s.o.CallPeer(ctx, m.ID, node.CallBusy, nil)
+			report, err := b.host.CallPeer(ctx, m.ID, node.CallBusy, nil)
 			if err == nil {
 				err = json.Unmarshal(report, &all[i].Report)
 			}

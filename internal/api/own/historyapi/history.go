@@ -1,36 +1,40 @@
-package server
+// Package historyapi serves holdfast.v1.History, which reads past versions of keys. They come from the store, or from
+// the archive, which keeps history that the store has compacted. The budget limits the memory of all large answers.
+package historyapi
 
 import (
 	"context"
 	"errors"
-	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"holdfast/internal/api/access"
+	"holdfast/internal/api/rpcerror"
+	"holdfast/internal/api/server"
+	"holdfast/internal/cluster/revtime"
 	"holdfast/internal/feature/audit/history"
 	"holdfast/internal/feature/recovery/archive"
 	"holdfast/internal/holdfastpb"
-	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/listener"
-	"holdfast/internal/state/auth"
 	"holdfast/internal/state/command"
 )
 
-// historyServer serves holdfast.v1.History, which reads past versions of keys. They come from the store, or from the
-// archive, which keeps history that the store has compacted. The budget limits the memory of all large answers.
-type historyServer struct {
+// Service has the handlers.
+type Service struct {
 	holdfastpb.UnsafeHistoryServer
-	s     *Server
-	slots *listener.Limiter // limits calls of Keys
+	host    *server.Host
+	times   *revtime.Index
+	archive *history.Archive
+	slots   *listener.Limiter // limits calls of Keys
 }
 
-// registerHistory adds the service to s.
-func registerHistory(s *Server) {
-	slots := newBudgetLimiter(s.node.KV(), "reads of past keys", transferBytes, minTransfers)
-	s.register(&holdfastpb.History_ServiceDesc, &historyServer{s: s, slots: slots}, Rules{
+// Register adds the service to a server. times says when revisions were made. archived is nil without an archive.
+func Register(host *server.Host, times *revtime.Index, archived *history.Archive) {
+	slots := host.NewTransferLimiter("reads of past keys")
+	service := &Service{host: host, times: times, archive: archived, slots: slots}
+	host.Register(&holdfastpb.History_ServiceDesc, service, server.Rules{
 		"Versions": {Policy: access.ByRequest, State: true, About: "the request for versions"},
 		"Keys":     {Policy: access.ByRequest, State: true, About: "the request for keys"},
 		"Archive":  {Policy: access.Admin, Learner: true},
@@ -38,7 +42,9 @@ func registerHistory(s *Server) {
 }
 
 // Versions serves History.Versions: it streams a page of the past versions of a key or an interval.
-func (h *historyServer) Versions(r *holdfastpb.VersionsRequest, stream grpc.ServerStreamingServer[holdfastpb.VersionsResponse]) error {
+func (h *Service) Versions(
+	r *holdfastpb.VersionsRequest, stream grpc.ServerStreamingServer[holdfastpb.VersionsResponse],
+) error {
 	return h.serve(stream.Context(), command.NewInterval(r.Key, r.RangeEnd), func(past *history.Reader, header *holdfastpb.ResponseHeader, progress func()) error {
 		// The page is collected before its first part is sent, so it needs a share of the memory budget for large
 		// responses. The client then has a limited time to read it.
@@ -57,7 +63,7 @@ func (h *historyServer) Versions(r *holdfastpb.VersionsRequest, stream grpc.Serv
 		}()
 		return past.Versions(stream.Context(), r, func(part *holdfastpb.VersionsResponse) error {
 			if stopDeadline == nil {
-				stopDeadline = h.s.large.startReadDeadline(stream.Context(), h.s.large.readTime(history.PageBytes))
+				stopDeadline = h.host.StartReadDeadline(stream.Context(), history.PageBytes)
 			}
 			part.Header = header
 			defer progress()
@@ -67,7 +73,7 @@ func (h *historyServer) Versions(r *holdfastpb.VersionsRequest, stream grpc.Serv
 }
 
 // Keys serves History.Keys: it streams the keys of an interval as they were in the past. Few such calls run at a time.
-func (h *historyServer) Keys(r *holdfastpb.KeysRequest, stream grpc.ServerStreamingServer[holdfastpb.KeysResponse]) error {
+func (h *Service) Keys(r *holdfastpb.KeysRequest, stream grpc.ServerStreamingServer[holdfastpb.KeysResponse]) error {
 	releaseSlot, err := h.slots.Acquire(stream.Context())
 	if err != nil {
 		return err
@@ -84,42 +90,41 @@ func (h *historyServer) Keys(r *holdfastpb.KeysRequest, stream grpc.ServerStream
 
 // serve authorises a request for the history of keys, and calls respond. A caller who may read keys now may read
 // their history. respond must call progress after each send, or the call times out.
-func (h *historyServer) serve(ctx context.Context, iv command.Interval, respond func(reader *history.Reader, header *holdfastpb.ResponseHeader, progress func()) error) error {
-	if err := h.s.refuseRead(ctx); err != nil {
+func (h *Service) serve(
+	ctx context.Context, iv command.Interval,
+	respond func(reader *history.Reader, header *holdfastpb.ResponseHeader, progress func()) error,
+) error {
+	if err := h.host.RefuseRead(ctx); err != nil {
 		return err
 	}
-	view, err := authorisedView(ctx, h.s, &auth.Read{Interval: iv}, false)
+	view, err := h.host.AuthorisedView(ctx, iv)
 	if err != nil {
 		return err
 	}
-	return h.s.sendWithIdleTimeout("history", view.Close, func(progress func()) error {
-		err := respond(&history.Reader{View: view, Clock: h.s.o.Times, Archive: h.s.o.Archive}, h.s.holdfastHeader(view.Revision()), progress)
+	return h.host.SendWithIdleTimeout("history", view.Close, func(progress func()) error {
+		reader := &history.Reader{View: view, Clock: h.times, Archive: h.archive}
+		err := respond(reader, h.host.Header(view.Revision()), progress)
 		switch {
 		case errors.Is(err, history.ErrRequest):
 			return status.Error(codes.InvalidArgument, err.Error())
 		case errors.Is(err, history.ErrUnknown) && archive.IsUnusable(err):
 			return status.Error(codes.FailedPrecondition, err.Error())
 		case errors.Is(err, history.ErrUnknown):
-			return mistakeError{codes.OutOfRange, err.Error()}
+			return rpcerror.Mistake{Counted: codes.OutOfRange, Text: err.Error()}
 		}
 		return err
 	})
 }
 
 // Archive serves History.Archive: it describes the archive. Without one the response has only a header.
-func (h *historyServer) Archive(ctx context.Context, r *holdfastpb.ArchiveRequest) (*holdfastpb.ArchiveResponse, error) {
+func (h *Service) Archive(ctx context.Context, r *holdfastpb.ArchiveRequest) (*holdfastpb.ArchiveResponse, error) {
 	m := &holdfastpb.ArchiveResponse{}
-	if h.s.o.Archive != nil {
+	if h.archive != nil {
 		var err error
-		if m, err = h.s.o.Archive.Describe(ctx, r.Contents); err != nil {
+		if m, err = h.archive.Describe(ctx, r.Contents); err != nil {
 			return nil, status.Errorf(codes.Unavailable, "the archive cannot be read: %v", err)
 		}
 	}
-	m.Header = h.s.holdfastHeader(h.s.node.KV().Revision())
+	m.Header = h.host.CurrentHeader()
 	return m, nil
-}
-
-// MadeAt returns when a revision was made. ok is false if the member does not remember it.
-func (s *Server) MadeAt(revision int64) (at time.Time, ok bool) {
-	return s.o.Times.MadeAt(ident.Revision(revision))
 }

@@ -1,4 +1,4 @@
-package server
+package browseapi
 
 import (
 	"cmp"
@@ -12,19 +12,19 @@ import (
 
 // Can serves Browse.Can: it reports whether a user, by default the caller, may read or write an interval of keys, and
 // through which roles. Only root may ask about others. Open means that authentication is disabled.
-func (b *browseServer) Can(ctx context.Context, r *holdfastpb.CanRequest) (*holdfastpb.CanResponse, error) {
+func (b *Service) Can(ctx context.Context, r *holdfastpb.CanRequest) (*holdfastpb.CanResponse, error) {
 	if len(r.Key) == 0 {
 		return nil, rpcerror.Status(command.ErrEmptyKey)
 	}
 	name := r.User
-	users, err := (&authServer{s: b.s}).usersIfAllowed(ctx, func(_ *auth.Snapshot, caller string) bool {
+	users, err := b.host.UsersIfAllowed(ctx, func(_ *auth.Snapshot, caller string) bool {
 		name = cmp.Or(name, caller)
 		return name == caller
 	})
 	if err != nil {
 		return nil, err
 	}
-	response := &holdfastpb.CanResponse{Header: b.s.holdfastHeader(b.s.node.KV().Revision())}
+	response := &holdfastpb.CanResponse{Header: b.host.CurrentHeader()}
 	if !users.Enabled() {
 		response.Allowed, response.Open = true, true
 		return response, nil

@@ -1,4 +1,4 @@
-package server
+package browseapi_test
 
 import (
 	"cmp"
@@ -13,12 +13,13 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"holdfast/internal/api/own/browseapi"
 	"holdfast/internal/holdfastpb"
 )
 
 // The pages of Browse.Leases together hold each matching lease once, in order, and nothing about keys that the caller may not read.
 func TestLeaseList(t *testing.T) {
-	w := newWorld(t, Options{}, permission(authpb.Permission_READ, "jobs/", "jobs0"))
+	w := newWorld(t, permission(authpb.Permission_READ, "jobs/", "jobs0"))
 	type granted struct {
 		id, ttl int64
 		keys    []string
@@ -64,7 +65,8 @@ func TestLeaseList(t *testing.T) {
 					}
 				}
 				if keys := append(hits, rest...); len(hits) > 0 || (len(keys) > 0 || user == "root") && has(fmt.Sprintf("%016x", l.id)) {
-					want = append(want, fmt.Sprintf("%x %d %d %s", l.id, l.ttl, len(keys), keys[:min(len(keys), maxLeaseKeys)]))
+					shown := keys[:min(len(keys), browseapi.MaxLeaseKeys)]
+					want = append(want, fmt.Sprintf("%x %d %d %s", l.id, l.ttl, len(keys), shown))
 				}
 			}
 			for offset := 0; offset <= len(want)+7; offset += 7 {
@@ -84,29 +86,10 @@ func TestLeaseList(t *testing.T) {
 			}
 		}
 	}
-	for _, bad := range []*holdfastpb.LeasesRequest{{Offset: -1}, {Limit: 1001}, {Order: 9}, {Text: strings.Repeat("x", maxLeaseSearch+1)}} {
+	tooLong := strings.Repeat("x", browseapi.MaxLeaseSearch+1)
+	for _, bad := range []*holdfastpb.LeasesRequest{{Offset: -1}, {Limit: 1001}, {Order: 9}, {Text: tooLong}} {
 		if _, err := browse.Leases(w.as("root"), bad); status.Code(err) != codes.InvalidArgument {
 			t.Errorf("%.60v: %v", bad, err)
 		}
 	}
-}
-
-// LeaseTimeToLive returns each key once, below and above the size from which it measures them first.
-func TestKeysOfALargeLease(t *testing.T) {
-	w := newWorld(t, Options{}, permission(authpb.Permission_READ, "0", "5"))
-	leases, request := pb.NewLeaseClient(w.conn), &pb.LeaseTimeToLiveRequest{ID: 7, Keys: true}
-	_, err := leases.LeaseGrant(w.as("root"), &pb.LeaseGrantRequest{ID: 7, TTL: 1000})
-	w.allowed("grant", err)
-	var keys [][]byte
-	for i := range 6 {
-		keys = append(keys, fmt.Append(nil, i, strings.Repeat("k", largeBytes/4)))
-		_, err := w.kv.Put(w.as("root"), &pb.PutRequest{Key: keys[i], Lease: 7})
-		w.allowed("attach", err)
-		r, err := leases.LeaseTimeToLive(w.as("root"), request)
-		if err != nil || r.GrantedTTL != 1000 || !slices.EqualFunc(r.Keys, keys, slices.Equal) {
-			t.Fatalf("%d of %d keys: %v", len(r.GetKeys()), len(keys), err)
-		}
-	}
-	_, err = leases.LeaseTimeToLive(w.as("alice"), request)
-	w.denied("the last key", err, "permission denied")
 }

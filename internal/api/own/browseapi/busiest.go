@@ -1,4 +1,4 @@
-package server
+package browseapi
 
 import (
 	"cmp"
@@ -18,7 +18,7 @@ const defaultBusiest = 20
 
 // Busiest serves Browse.Busiest: the keys and prefixes most often written and read in the last minutes, and each
 // member's load. Writes come from the store's history, reads from all members. Only root sees the slowest calls.
-func (b *browseServer) Busiest(ctx context.Context, r *holdfastpb.BusiestRequest) (*holdfastpb.BusiestResponse, error) {
+func (b *Service) Busiest(ctx context.Context, r *holdfastpb.BusiestRequest) (*holdfastpb.BusiestResponse, error) {
 	limit, err := limitOrDefault(r.Limit, defaultBusiest)
 	if err != nil {
 		return nil, err
@@ -29,13 +29,13 @@ func (b *browseServer) Busiest(ctx context.Context, r *holdfastpb.BusiestRequest
 	}
 	response := &holdfastpb.BusiestResponse{}
 	err = b.read(ctx, "list of the busiest keys", readPoint{serializable: true}, func(q *browseCall, _ func()) error {
-		since, revision := b.s.stats.WindowStart()
+		since, revision := b.host.Stats.WindowStart()
 		written, historyStart, err := q.Written(q.ctx, r.Prefix, revision)
 		if err != nil {
 			return err
 		}
 		if historyStart > revision { // a compaction has deleted what was before
-			if since, _ = b.s.o.Times.MadeAt(historyStart); since.IsZero() {
+			if since, _ = b.times.MadeAt(historyStart); since.IsZero() {
 				since = time.Now()
 			}
 		}
@@ -94,10 +94,10 @@ func slowestOf(all []memberActivity, limit int) []*holdfastpb.SlowCall {
 
 // Figures serves Browse.Figures: this member's request rates, latencies and resource use in the last hour, after
 // r.After.
-func (b *browseServer) Figures(ctx context.Context, r *holdfastpb.FiguresRequest) (*holdfastpb.FiguresResponse, error) {
+func (b *Service) Figures(ctx context.Context, r *holdfastpb.FiguresRequest) (*holdfastpb.FiguresResponse, error) {
 	return &holdfastpb.FiguresResponse{
-		Header:  b.s.holdfastHeader(b.s.node.KV().Revision()),
+		Header:  b.host.CurrentHeader(),
 		Seconds: record.Interval.Seconds(),
-		Points:  b.s.o.Record.Points(ctx, time.UnixMilli(r.After)),
+		Points:  b.host.Record.Points(ctx, time.UnixMilli(r.After)),
 	}, nil
 }

@@ -1,4 +1,4 @@
-package server
+package browseapi
 
 import (
 	"google.golang.org/grpc"
@@ -28,7 +28,9 @@ func limitOrDefault(asked int64, otherwise int) (int, error) {
 
 // Search serves Browse.Search: it streams the keys under a prefix that match r.Text, and how many were searched so far.
 // Before each message it checks that the caller's rights have not changed.
-func (b *browseServer) Search(r *holdfastpb.SearchRequest, stream grpc.ServerStreamingServer[holdfastpb.SearchResponse]) error {
+func (b *Service) Search(
+	r *holdfastpb.SearchRequest, stream grpc.ServerStreamingServer[holdfastpb.SearchResponse],
+) error {
 	limit, err := limitOrDefault(r.Limit, defaultFound)
 	if err != nil {
 		return err
@@ -46,7 +48,9 @@ func (b *browseServer) Search(r *holdfastpb.SearchRequest, stream grpc.ServerStr
 }
 
 // Largest serves Browse.Largest: it streams the largest prefixes and values under a prefix, as far as it has counted.
-func (b *browseServer) Largest(r *holdfastpb.LargestRequest, stream grpc.ServerStreamingServer[holdfastpb.LargestResponse]) error {
+func (b *Service) Largest(
+	r *holdfastpb.LargestRequest, stream grpc.ServerStreamingServer[holdfastpb.LargestResponse],
+) error {
 	limit, err := limitOrDefault(r.Limit, defaultLargest)
 	if err != nil {
 		return err

@@ -1,4 +1,4 @@
-package server
+package overviewapi
 
 import (
 	"context"
@@ -6,9 +6,9 @@ import (
 	"strings"
 
 	"github.com/prometheus/common/expfmt"
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
+	"holdfast/internal/api/server"
 	"holdfast/internal/holdfastpb"
 )
 
@@ -22,12 +22,12 @@ type Report struct {
 }
 
 // Report returns this member's Report as JSON.
-func (s *Server) Report(ctx context.Context, details *holdfastpb.MemberDetails) ([]byte, error) {
-	status, err := (&maintenanceServer{s: s}).Status(ctx, &pb.StatusRequest{})
+func (o *Service) Report(ctx context.Context, details *holdfastpb.MemberDetails) ([]byte, error) {
+	status, err := o.host.Status(ctx)
 	if err != nil {
 		return nil, err
 	}
-	r := Report{Version: Version, Unready: s.health.readyzFailures(ctx)}
+	r := Report{Version: server.Version, Unready: o.host.ReadyzFailures(ctx)}
 	if r.Status, err = proto.Marshal(status); err != nil {
 		return nil, err
 	}
@@ -35,7 +35,7 @@ func (s *Server) Report(ctx context.Context, details *holdfastpb.MemberDetails) 
 		return nil, err
 	}
 	var page strings.Builder
-	families, _ := s.registry.Gather() // a partial result is used
+	families, _ := o.host.Metrics.Gather() // a partial result is used
 	for _, f := range families {
 		_, _ = expfmt.MetricFamilyToText(&page, f) // Gather has checked it
 	}

@@ -1,0 +1,28 @@
+package daemon
+
+import (
+	"holdfast/internal/api/own"
+	"holdfast/internal/api/own/clusterapi"
+	"holdfast/internal/api/own/overviewapi"
+	"holdfast/internal/api/server"
+)
+
+// registerOwnServices is server.Options.Extend.
+func (m *Member) registerOwnServices(host *server.Host) {
+	m.services = own.Register(host, own.Options{
+		Cluster: clusterapi.Options{
+			Integrity:     m.core.Guard(),
+			RepairMember:  m.repair,
+			Purge:         m.core.Purge,
+			VersionStatus: m.core.Versions().Status,
+		},
+		Overview: overviewapi.Options{
+			Overview:    m.overview,
+			ArchiveKeys: m.core.ArchiveEncryption,
+			Listed:      m.listedMembers,
+		},
+		Source:  m.follower,
+		Archive: m.core.History(),
+		Times:   m.core.Times(),
+	})
+}
