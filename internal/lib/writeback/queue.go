@@ -39,6 +39,10 @@ const (
 
 	// urgencyLife is how long a call of Hurry counts. Work that has ended does not call it again.
 	urgencyLife = time.Second
+
+	// measurementLife is how long the speed of a disk counts. A volume slows down when its credit is spent. Files that
+	// are smaller than a piece would never show that, because only their sync sends them.
+	measurementLife = time.Second
 )
 
 // Queue owns the background writes of a member or a command. Any goroutine may use it.
@@ -66,8 +70,22 @@ type urgency struct {
 
 // disk is the state of one file system.
 type disk struct {
-	turn  chan struct{} // holds a token while a piece is in flight
-	piece atomic.Int64  // the size of the next piece; a multiple of minPiece
+	turn chan struct{} // holds a token while a piece is in flight
+	last atomic.Pointer[measurement]
+}
+
+// A measurement is what the last piece has shown.
+type measurement struct {
+	piece int64 // the size for the next one; a multiple of minPiece
+	at    time.Time
+}
+
+// piece returns the size of the next piece.
+func (d *disk) piece() int64 {
+	if m := d.last.Load(); m != nil && time.Since(m.at) < measurementLife {
+		return m.piece
+	}
+	return minPiece
 }
 
 // New returns a queue that gives way to writers, which may be nil.
@@ -101,7 +119,6 @@ func (q *Queue) diskOf(fd uintptr) *disk {
 	defer q.mu.Unlock()
 	if q.disks[number] == nil {
 		q.disks[number] = &disk{turn: make(chan struct{}, 1)}
-		q.disks[number].piece.Store(minPiece)
 	}
 	return q.disks[number]
 }
@@ -117,6 +134,6 @@ func (q *Queue) send(d *disk, fd uintptr, offset, length int64) error {
 	fitting := length * int64(allowed) / int64(max(time.Since(began), 1))
 	// One quick piece proves little: a volume may have had credit, or the kernel has written the pages already.
 	next := min(fitting, 2*length, maxPiece)
-	d.piece.Store(max(next-next%minPiece, minPiece))
+	d.last.Store(&measurement{max(next-next%minPiece, minPiece), time.Now()})
 	return err
 }

@@ -123,6 +123,21 @@ func TestSizeOfPieces(t *testing.T) {
 	}
 }
 
+// A disk that was fast gets small pieces when it has become slow, even if all files are smaller than its old ones (Q2).
+func TestDiskSlowsDown(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		d := &modelDisk{perByte: 1}
+		fs := d.queue(nil).FS(vfs.NewMem())
+		check(t, create(t, fs, "large", 2*maxPiece).Close())
+		d.perByte, d.pieces = 100, nil
+		time.Sleep(measurementLife)
+		check(t, create(t, fs, "table", 16*minPiece).Close())
+		if len(d.pieces) != 16 {
+			t.Errorf("the file has reached the slow disk in the pieces %v", d.pieces)
+		}
+	})
+}
+
 // A log that is never idle waits for one piece in each write, and leaves about half of the disk to the pieces. A
 // stalled log does not stop them (Q5).
 func TestTurnsWithTheLog(t *testing.T) {
@@ -141,7 +156,7 @@ func TestTurnsWithTheLog(t *testing.T) {
 				t.Errorf("%d pieces beside %d writes of the log", len(d.pieces), n)
 			}
 			d.mu.Unlock()
-			piece = s.queue.diskOf(0).piece.Load()
+			piece = s.queue.diskOf(0).piece()
 			writers.EndLogWrite()
 			writers.BeginLogWrite()
 		}
