@@ -134,6 +134,6 @@ func (l *loopState) sendMessages() {
 	if len(l.outgoing) == 0 {
 		return
 	}
-	l.node.Transport.Send(l.outgoing)
+	l.node.monitor.send(l.outgoing)
 	l.outgoing = nil
 }

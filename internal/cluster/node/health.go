@@ -7,12 +7,14 @@ import (
 	"sync/atomic"
 	"time"
 
+	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
 
 	"holdfast/internal/cluster/health"
 	"holdfast/internal/cluster/transport"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/metric"
+	"holdfast/internal/lib/wakeup"
 )
 
 // monitor is the state of the goroutine that gives the member's facts to package health. It is not part of the loop,
@@ -22,8 +24,11 @@ type monitor struct {
 	current   atomic.Pointer[publishedHealth]
 	questions chan health.Handover // from the loop to askSuccessors
 	wake      chan struct{}        // holds a token when the facts have changed and the others should know at once
+	turn      chan struct{}        // holds a token during an assessment, so that reports leave in their order
+	assessed  chan struct{}        // holds a token when the loop has made an assessment
 
-	reported healthEvents // only run uses it
+	reported      healthEvents  // only run uses it
+	lastHeartbeat time.Duration // when the loop last made an assessment; only the loop uses it
 
 	withdraws, dispensable, peersServe, stuck atomic.Bool // as health.Monitor has last decided
 
@@ -31,6 +36,8 @@ type monitor struct {
 		sync.Mutex
 		health     *health.Monitor
 		succession *health.Succession
+		state      health.State  // of the last assessment
+		peers      []health.Peer // of the last assessment
 	}
 }
 
@@ -42,7 +49,7 @@ type publishedHealth struct {
 
 func (m *monitor) init(n *Node) {
 	m.node, m.questions = n, make(chan health.Handover, 1)
-	m.wake = make(chan struct{}, 1)
+	m.wake, m.turn, m.assessed = make(chan struct{}, 1), make(chan struct{}, 1), make(chan struct{}, 1)
 	m.current.Store(&publishedHealth{changed: make(chan struct{})})
 	m.mu.health = health.NewMonitor(n.Identity.Member, n.Settings.HeartbeatInterval, n.Settings.ElectionTimeout)
 	m.mu.succession = health.NewSuccession(m.mu.health, n.Settings.ElectionTimeout, n.Logger)
@@ -87,40 +94,89 @@ func (p *Peers) Linked() bool {
 	return m.mu.health.Linked()
 }
 
-// run updates the health with every tick and every change of the leader, until the node stops.
+// run assesses and publishes the health with every tick and every change of the leader, until the node stops.
 func (m *monitor) run() {
-	n := m.node
-	ticker := n.Clock.NewTicker(n.Settings.HeartbeatInterval)
-	defer ticker.Stop()
+	n, tick := m.node, m.node.Settings.HeartbeatInterval
+	timer := n.Clock.NewTimer(0)
+	defer timer.Stop()
+	changed := n.leaderChanged.next()
 	for {
-		changed := n.leaderChanged.next()
-		m.update()
 		select {
 		case <-n.stop:
 			return
+		case <-m.assessed:
+			timer.Reset(tick + tick/4) // the next heartbeat should come first, even if it is a little late
+			m.publish()
+			continue
 		case <-changed:
+			changed = n.leaderChanged.next()
 		case <-m.wake:
-		case <-ticker.C():
+		case <-timer.C():
 		}
+		timer.Reset(tick)
+		m.turn <- struct{}{}
+		m.assess(nil)
+		<-m.turn
+		m.publish()
 	}
 }
 
-// update recomputes and publishes this member's health, logs a change, and
-// sends its health report to the peers for which one is due. Releases that do
-// not accept reports get none.
-func (m *monitor) update() {
+// send passes the loop's messages to the transport. If they include a heartbeat or its answer, it assesses the health
+// now instead of at the next tick. A report then needs no packet of its own, and the process wakes less often.
+// It never waits for run, and leaves the logging to it, so the loop gets no new reason to wait.
+func (m *monitor) send(ms []transport.Message) {
+	n := m.node
+	// Linearizable reads cause many more heartbeats than ticks do.
+	if slices.ContainsFunc(ms, isHeartbeat) && n.now()-m.lastHeartbeat >= n.Settings.HeartbeatInterval*3/4 {
+		select {
+		case m.turn <- struct{}{}:
+			m.lastHeartbeat = n.now()
+			m.assess(ms)
+			<-m.turn
+			wakeup.Signal(m.assessed)
+			return
+		default:
+		}
+	}
+	n.Transport.Send(ms)
+}
+
+func isHeartbeat(m transport.Message) bool {
+	return m.Raft.GetType() == raftpb.MsgHeartbeat || m.Raft.GetType() == raftpb.MsgHeartbeatResp
+}
+
+// assess recomputes this member's health. It sends ms, together with a health report for the peers if one is due.
+// Releases that do not accept reports get none. The caller has the turn.
+func (m *monitor) assess(ms []transport.Message) {
 	n, facts := m.node, m.facts()
 	m.mu.Lock()
-	state := m.mu.health.Update(n.now(), facts)
+	m.mu.state, m.mu.peers = m.mu.health.Update(n.now(), facts), facts.Peers
 	report, receivers := m.mu.health.Report()
-	lost := m.mu.health.Lost()
 	m.withdraws.Store(m.mu.health.Withdraws())
 	m.dispensable.Store(m.mu.health.Dispensable())
 	m.peersServe.Store(m.mu.health.PeersServe())
 	logStall, loopStall := m.mu.health.Stalls()
 	m.stuck.Store(loopStall > stalledAfter && logStall <= stalledAfter)
 	m.mu.Unlock()
-	m.reported.update(n, state, facts.Peers, lost)
+	for _, id := range receivers {
+		if hello, _ := n.Transport.Hello(id); hello.Reports {
+			ms = append(ms, transport.Message{
+				From: n.Identity.Member, To: id, Kind: transport.KindHealth, Payload: report,
+			})
+		}
+	}
+	if len(ms) > 0 {
+		n.Transport.Send(ms)
+	}
+}
+
+// publish shows the result of the last assessment to the API, and logs a change.
+func (m *monitor) publish() {
+	n := m.node
+	m.mu.Lock()
+	state, peers, lost := m.mu.state, m.mu.peers, m.mu.health.Lost()
+	m.mu.Unlock()
+	m.reported.update(n, state, peers, lost)
 	if old := m.current.Load(); old.state != state {
 		m.current.Store(&publishedHealth{state, make(chan struct{})})
 		close(old.changed)
@@ -130,15 +186,6 @@ func (m *monitor) update() {
 			n.Logger.Warn("this member is unhealthy: "+state.Reason(), zap.Stringer("fault", state.Fault), zap.Bool("clients-should-move", state.TurnsAway),
 				zap.Bool("knows-of-majority", state.MajorityElsewhere), zap.Stringers("lost-links", lost))
 		}
-	}
-	var ms []transport.Message
-	for _, id := range receivers {
-		if hello, _ := n.Transport.Hello(id); hello.Reports {
-			ms = append(ms, transport.Message{From: n.Identity.Member, To: id, Kind: transport.KindHealth, Payload: report})
-		}
-	}
-	if len(ms) > 0 {
-		n.Transport.Send(ms)
 	}
 }
 
