@@ -62,6 +62,9 @@ var costMargins = [len(costs{})]struct {
 	zeroKB:          {"kB of zeros in all", margin{1.15, 500}},
 }
 
+// sentFigure has no margin, because a server may spend bytes to save round trips.
+const sentFigure = "kB sent to other sites a second"
+
 // A figure is one row of the report. Less is better.
 type figure struct {
 	name    string
@@ -84,6 +87,13 @@ func figuresOf(results [roles]result) (figures []figure) {
 		}
 		for r := range roles {
 			f.values[r] = results[r].costs[i]
+		}
+		figures = append(figures, f)
+	}
+	if results[build].sentKB > 0 {
+		f := figure{name: sentFigure}
+		for r := range roles {
+			f.values[r] = results[r].sentKB
 		}
 		figures = append(figures, f)
 	}

@@ -21,7 +21,7 @@ func failing(failed int) outcome { return outcome{count: 1000, failed: failed} }
 
 func with(kind string, o outcome) result { return result{outcomes: map[string]outcome{kind: o}} }
 
-func costing(r result, c costs) result { return result{r.outcomes, c} }
+func costing(r result, c costs) result { return result{outcomes: r.outcomes, costs: c} }
 
 // Each margin passes what is within it, and fails what is beyond it.
 func TestJudge(t *testing.T) {

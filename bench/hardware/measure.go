@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"strings"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -28,6 +29,7 @@ const (
 type result struct {
 	outcomes map[string]outcome // by the kind of request
 	costs    costs              // of a member in a second
+	sentKB   float64            // by a member in a second; 0 without links
 }
 
 // costs has a figure for each of the constants below.
@@ -109,6 +111,11 @@ func measureWork(ctx context.Context, p pair, c *launch.Cluster, length time.Dur
 	for _, m := range c.Members {
 		l.members = append(l.members, configAt(c, m))
 	}
+	if strings.HasSuffix(p.name, usedSuffix) {
+		if err := useBefore(ctx, l); err != nil {
+			return result{}, fmt.Errorf("use the cluster before the work: %w", err)
+		}
+	}
 	run, err := p.prepare(ctx, l)
 	if err != nil {
 		return result{}, fmt.Errorf("prepare the work: %w", err)
@@ -117,9 +124,11 @@ func measureWork(ctx context.Context, p pair, c *launch.Cluster, length time.Dur
 	if err != nil {
 		return result{}, err
 	}
+	sentBefore, errBefore := sentKB(c)
 	run()
+	sentAfter, errAfter := sentKB(c)
 	after, err := spent(c)
-	if err := errors.Join(err, ctx.Err()); err != nil {
+	if err := errors.Join(err, errBefore, errAfter, ctx.Err()); err != nil {
 		return result{}, err
 	}
 	r, seconds := result{outcomes: l.outcomes}, length.Seconds()
@@ -133,7 +142,22 @@ func measureWork(ctx context.Context, p pair, c *launch.Cluster, length time.Dur
 		r.costs[i] = (after[i] - before[i]) / seconds
 	}
 	r.costs[zeroKB] = after[zeroKB]
+	if p.links != "" { // otherwise the members share the machine's network
+		r.sentKB = (sentAfter - sentBefore) / seconds
+	}
 	return r, nil
+}
+
+// sentKB returns what the site of the mean member has sent since its start.
+func sentKB(c *launch.Cluster) (mean float64, err error) {
+	for _, m := range c.Members {
+		sent, err := usage.SentBytes(m.Pid())
+		if err != nil {
+			return 0, fmt.Errorf("read the traffic of %s: %w", m.Name, err)
+		}
+		mean += float64(sent) / 1000 / float64(len(c.Members))
+	}
+	return mean, nil
 }
 
 // settle waits until the large writes that follow a start have ended. Those that never end count as costs of the work.

@@ -85,11 +85,14 @@ func pairsNamed(names []string) (pairs []pair, err error) {
 		names = usualPairs
 	}
 	for _, name := range names {
-		workName, setupName, _ := strings.Cut(name, "@")
+		workName, setupName, _ := strings.Cut(strings.TrimSuffix(name, usedSuffix), "@")
 		w, isWork := works[workName]
 		s, isSetup := setups[setupName]
 		if !isWork || !isSetup {
 			return nil, fmt.Errorf("%q is no pair: write WORK@HARDWARE\n%s", name, choices())
+		}
+		if w.target != nil && strings.HasSuffix(name, usedSuffix) {
+			return nil, fmt.Errorf("%s runs only on a new cluster: remove %s", workName, usedSuffix)
 		}
 		pairs = append(pairs, pair{name, w, s})
 	}
@@ -97,6 +100,6 @@ func pairsNamed(names []string) (pairs []pair, err error) {
 }
 
 func choices() string {
-	return fmt.Sprintf("work: %s\nhardware: %s",
+	return fmt.Sprintf("work: %s\nhardware, which may end in +used: %s",
 		strings.Join(slices.Sorted(maps.Keys(works)), ", "), strings.Join(slices.Sorted(maps.Keys(setups)), ", "))
 }

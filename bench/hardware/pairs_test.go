@@ -28,7 +28,7 @@ func TestNames(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	for _, name := range []string{"", "locks", "locks@tape", "zones@locks"} {
+	for _, name := range []string{"", "locks", "locks@tape", "zones@locks", "locks@zones+new", "observers@zones+used"} {
 		if _, err := pairsNamed([]string{name}); err == nil {
 			t.Errorf("%q is accepted", name)
 		}
