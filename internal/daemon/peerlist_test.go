@@ -254,14 +254,25 @@ func testJoinIsRefused(t *testing.T) {
 	if first, again, other := attempt(1), attempt(1), attempt(2); !strings.HasPrefix(first, "200 ") || again != first || !strings.HasPrefix(other, "409 ") {
 		t.Errorf("the answers are %q, %q and %q", first, again, other)
 	}
+	// A member that is killed before it has stored its id waits only until that id counts as silent.
+	for _, n := range []int{2, 3} {
+		time.Sleep(6 * time.Second)
+		if got := attempt(n); !strings.HasPrefix(got, "200 ") {
+			t.Fatalf("start %d is not admitted: %s", n, got)
+		}
+	}
 	servertest.WaitFor(t, "the limit of one admission a minute", func() bool {
 		time.Sleep(250 * time.Millisecond) // each attempt costs a handshake
-		got := attempt(2)
+		got := attempt(4)
 		if strings.HasPrefix(got, "200 ") {
-			t.Fatalf("a second newcomer was admitted at once: %s", got)
+			t.Fatalf("a fourth newcomer was admitted at once: %s", got)
 		}
 		return strings.Contains(got, "less than a minute ago")
 	})
+	time.Sleep(time.Minute)
+	if got := attempt(4); !strings.HasPrefix(got, "200 ") {
+		t.Errorf("after a minute the answer is %s", got)
+	}
 }
 
 // A peer port that asks for no certificate admits nobody.

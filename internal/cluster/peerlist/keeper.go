@@ -23,9 +23,11 @@ import (
 const (
 	// interval is how often a Keeper reads the list and looks at the connections.
 	interval = 250 * time.Millisecond
-	// readmitAfter is how long a URL is refused whose last newcomer never became a voter. It keeps a member that crashes
-	// at each start from using up ids, whose records stay forever.
-	readmitAfter = time.Minute
+	// readmitAfter is how long a URL is refused whose last promptAdmissions newcomers have all failed to join. It keeps
+	// a member that crashes at each start from using up ids, whose records stay forever. One failure is no such loop: a
+	// member that is killed before it has stored its id needs another one.
+	readmitAfter     = time.Minute
+	promptAdmissions = 3
 )
 
 // Keeper makes the membership follow the list while its member leads. Any goroutine may call its methods.
@@ -50,6 +52,7 @@ type admitted struct {
 	id      ident.MemberID
 	attempt survey.ID
 	at      time.Duration
+	inARow  int // the admissions of the URL since a newcomer there has last got its role, with this one
 }
 
 // NewKeeper returns the Keeper of the member that is listed as self. It removes members that have been unlisted and
@@ -196,6 +199,10 @@ func (k *Keeper) Admit(ctx context.Context, request survey.Request) (survey.Admi
 	if pending && last.attempt == request.Attempt {
 		return k.admission(last.id), nil
 	}
+	failed := 0
+	if pending {
+		failed = last.inARow
+	}
 	id := n.NewMemberID([]string{request.URL})
 	change, err := member.Admit(r, request.URL, id)
 	switch {
@@ -203,13 +210,14 @@ func (k *Keeper) Admit(ctx context.Context, request survey.Request) (survey.Admi
 		return survey.Admission{}, fmt.Errorf("%w: another listed learner has to catch up first, or --max-learners has to be raised", err)
 	case err != nil:
 		return survey.Admission{}, err
-	case pending && now-last.at < readmitAfter:
+	case failed >= promptAdmissions && now-last.at < readmitAfter:
 		return survey.Admission{}, errors.New("a member with this peer URL was admitted less than a minute ago, and has not become a voter")
 	case change.UsesRoles() && n.Applied().MachineVersion < machine.RolesVersion:
 		old := node.NeedsVersion(machine.RolesVersion, n.Applied().MachineVersion)
 		return survey.Admission{}, fmt.Errorf("it is listed as an observer: %w", old)
 	}
-	k.admitted[request.URL] = admitted{id, request.Attempt, now} // the change may be made even if it seems to fail
+	// The change may be made even if it seems to fail.
+	k.admitted[request.URL] = admitted{id, request.Attempt, now, failed + 1}
 	if err := k.change(ctx, change); errors.Is(err, member.ErrUnhealthy) {
 		return survey.Admission{}, fmt.Errorf("%w: a majority has to be connected for 5 s first", err)
 	} else if err != nil {

@@ -175,7 +175,7 @@ func (s *siteStory) pass(least, most time.Duration) {
 	s.Until(s.source("pauses").between(least, most), func() bool { s.supervise(); return false })
 }
 
-// awaitRoles checks S5. A member that crashes during its admission is admitted again only after a minute.
+// awaitRoles checks S5. A member that keeps crashing during its admission is admitted again only after a minute.
 func (s *siteStory) awaitRoles(voters, observers []*host) {
 	s.waitFor("S5: all have their roles", 3*time.Minute, func() bool { return haveRoles(voters, observers) })
 }
