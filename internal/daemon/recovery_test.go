@@ -256,9 +256,11 @@ func TestNewerCopyCancelsPlan(t *testing.T) { membertest.Virtual(t, testNewerCop
 func testNewerCopyCancelsPlan(t *testing.T) {
 	c := startSites(t, 1, 2)
 	survivor, other := c.second[0], c.second[1]
+	survivor.End()
+	c.Put(c.Client(other), "given up", "1")
 	c.cut(c.main, c.second)
-	if _, err := c.plan(survivor, takeover.Choice{}); err != nil {
-		t.Fatal(err)
+	if p, err := c.plan(survivor, takeover.Choice{DiscardNewer: true}); err != nil || len(p.Newer) != 1 {
+		t.Fatal(p, err)
 	}
 	c.Net.HealAll()
 	c.Put(c.Client(c.main...), "kept", "1")
@@ -283,6 +285,12 @@ func testNewerArchiveCancelsPlan(t *testing.T) {
 	c.Put(c.Client(c.main...), "archived", "1")
 	time.Sleep(time.Minute)
 	wantRefusal(t, survivor.Try(), "newer data now. The archive")
+
+	_, err := c.plan(survivor, takeover.Choice{DiscardNewer: true})
+	c.must(err)
+	c.Put(c.Client(c.main...), "never shown", "1")
+	time.Sleep(time.Minute)
+	wantRefusal(t, survivor.Try(), "newer data now. The archive")
 	c.recoverAt(survivor)
 }
 
@@ -302,6 +310,7 @@ func testRejectedCertificateIsNoSilence(t *testing.T) {
 		_, err := c.plan(survivor, takeover.Choice{})
 		wantRefusal(t, err, "The cluster may still run")
 	}
+	c.recoverAt(survivor)
 }
 
 func TestDamagedStoreIsNotRecovered(t *testing.T) {

@@ -142,11 +142,14 @@ func (s *twoSites) planRecovery(m *launch.Member) (plan recoveryPlan) {
 	mustPrint(t, s.recover(m, "--cancel", "-w", "json"), 0, `"canceled":true`)
 	mustPrint(t, s.recover(m, "--cancel", "-w", "json"), 0, `"canceled":false`)
 
-	// On a busy machine, a survivor may answer too late to become a voter by default.
-	r := s.recover(m, "--discard-newer", "--yes", "--voters=m4,m5", "-w", "json")
-	if err := json.Unmarshal([]byte(r.Stdout), &plan); err != nil || r.Code != 0 {
-		t.Fatalf("recover gives %+v: %v", r, err)
-	}
+	// On a busy machine, a survivor may answer too late. The plan would then not cover its newer entries.
+	s.eventually(func() error {
+		r := s.recover(m, "--discard-newer", "--yes", "--voters=m4,m5", "-w", "json")
+		if err := json.Unmarshal([]byte(r.Stdout), &plan); err != nil || r.Code != 0 {
+			t.Fatalf("recover gives %+v: %v", r, err)
+		}
+		return unless(slices.Equal(plan.Silent, namesOf(s.east)), r)
+	})
 	if !slices.Equal(plan.Voters, namesOf(s.west)) || !slices.Equal(plan.Observers, namesOf(s.east)) {
 		t.Fatalf("the plan is %+v", plan)
 	}

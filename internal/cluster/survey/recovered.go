@@ -107,29 +107,43 @@ func (d *Directory) RecoveryObstacle(s Settings, answers []Answer) string {
 	return ""
 }
 
-// NewerCopies returns a sentence for each other member that may have entries after end, where this directory's log
-// ends.
-func (d *Directory) NewerCopies(end ident.Position, answers []Answer) (sentences []string) {
+// isNewer is Raft's order of logs. A longer log with an older last term has entries that were never committed.
+func isNewer(end, than ident.Position) bool {
+	return cmp.Or(cmp.Compare(end.Term, than.Term), cmp.Compare(end.Index, than.Index)) > 0
+}
+
+// NewerCopies returns a sentence for each other member that may have entries whose loss the plan has not accepted. A
+// plan that accepts the returned loss gets no sentence from the same answers.
+func (d *Directory) NewerCopies(plan datadir.RecoveryPlan, answers []Answer) (sentences []string, loss datadir.Loss) {
+	loss = plan.Accepted
+	loss.Uncompared = slices.Clone(loss.Uncompared)
+	unaccepted := func(a Answer) bool { return !slices.Contains(plan.Accepted.Uncompared, a.From) }
 	for _, a := range d.Survivors(answers) {
 		name := a.From
 		if itself := a.member(a.Member); itself != nil {
 			name = shell.Text(cmp.Or(itself.Name, name))
 		}
-		// This is Raft's order of logs. A longer log with an older last term has entries that were never committed.
-		order := cmp.Or(cmp.Compare(a.LastTerm, end.Term), cmp.Compare(a.LastIndex, end.Index))
-		switch {
-		case a.LastIndex == 0 && len(a.Members) > 0:
+		switch end := (ident.Position{Index: a.LastIndex, Term: a.LastTerm}); {
+		case a.LastIndex == 0 && len(a.Members) > 0 && unaccepted(a):
+			loss.Uncompared = append(loss.Uncompared, a.From)
 			sentences = append(sentences, name+" runs an older release, which does not tell how far its log reaches.")
-		case order > 0:
+		case isNewer(end, plan.Last) && isNewer(end, plan.Accepted.Log):
+			if isNewer(end, loss.Log) {
+				loss.Log = end
+			}
 			sentences = append(sentences, fmt.Sprintf("The log of %s reaches entry %d, and that of this member "+
-				"entry %d. Stop %[1]s, and run \"holdfast recover\" there.", name, a.LastIndex, end.Index))
+				"entry %d. Stop %[1]s, and run \"holdfast recover\" there.", name, end.Index, plan.Last.Index))
 		}
 	}
-	if running := filter(answers, func(a Answer) bool { return errors.Is(a.Err, errDistrust) }); len(running) > 0 {
+	running := filter(answers, func(a Answer) bool { return errors.Is(a.Err, errDistrust) && unaccepted(a) })
+	for _, a := range running {
+		loss.Uncompared = append(loss.Uncompared, a.From)
+	}
+	if len(running) > 0 {
 		sentences = append(sentences, fmt.Sprintf("The cluster may still run, because only a certificate was "+
 			"rejected at %s. Check the secret or the certificates of this member.", describe(running)))
 	}
-	return sentences
+	return sentences, loss
 }
 
 // planObstacle returns why the start must cancel the directory's plan of a recovery, or "".
@@ -137,10 +151,10 @@ func (d *Directory) planObstacle(s Settings, answers []Answer) string {
 	if !d.Recovers {
 		return ""
 	}
-	if obstacle := d.RecoveryObstacle(s, answers); obstacle != "" || d.Newest.Index == 0 {
+	if obstacle := d.RecoveryObstacle(s, answers); obstacle != "" {
 		return obstacle
 	}
-	if newer := d.NewerCopies(d.Newest, answers); len(newer) > 0 {
+	if newer, _ := d.NewerCopies(d.Plan, answers); len(newer) > 0 {
 		return "another copy may have newer data now. " + strings.TrimSuffix(strings.Join(newer, " "), ".")
 	}
 	return ""

@@ -154,9 +154,9 @@ type Directory struct {
 	Restored bool            // a restore has made it
 	Removed  bool            // an earlier round of this start has learned that the member was removed
 
-	Recovers   bool           // it has the plan of a recovery, which has not begun
-	Newest     ident.Position // the end of its log, if that plan holds only while no other copy has more
-	ReplacedBy ident.Lineage  // of the recovery that is known to have replaced its history
+	Recovers   bool                 // it has the plan of a recovery, which has not begun
+	Plan       datadir.RecoveryPlan // that plan
+	ReplacedBy ident.Lineage        // of the recovery that is known to have replaced its history
 
 	Refusal   datadir.Refusal
 	Pledge    []string

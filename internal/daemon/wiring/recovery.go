@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"go.uber.org/zap"
 
@@ -40,11 +41,26 @@ func (m *Member) checkRecoveryPlan() error {
 	case m.o.Peers == nil:
 		return errors.New("this start completes \"holdfast recover\", which needs the member's --peers or " +
 			"--peers-file; \"holdfast recover --cancel\" withdraws the plan")
-	case m.config.Archive != "" && !m.marks.Recovery.DiscardsNewer: // the survey asks the other members
-		archived, err := m.archivedRevision(context.Background())
-		if newer := takeover.NewerArchive(m.config.Archive, archived, err, m.marks.Recovery.From); newer != "" {
-			return m.cancelRecovery("another copy may have newer data now. " + newer)
-		}
+	}
+	return m.recheckArchive() // the survey asks the other members
+}
+
+// lostArchiveTimeout is how long the start waits for an archive that the operator has given up. That archive was
+// probably at the lost site, and must not delay the first write.
+const lostArchiveTimeout = 2 * time.Second
+
+// recheckArchive cancels the plan if the archive may have revisions whose loss the operator has not accepted.
+func (m *Member) recheckArchive() error {
+	if m.config.Archive == "" {
+		return nil
+	}
+	plan, timeout := m.marks.Recovery, archiveTimeout
+	if plan.Accepted.ArchiveUnread {
+		timeout = lostArchiveTimeout
+	}
+	archived, err := m.archivedRevision(context.Background(), timeout)
+	if newer := takeover.NewerArchive(plan, m.config.Archive, archived, err); newer != "" {
+		return m.cancelRecovery("another copy may have newer data now. " + newer)
 	}
 	return nil
 }

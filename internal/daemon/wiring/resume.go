@@ -90,10 +90,7 @@ func (m *Member) resume() (b Bootstrap, err error) {
 	if err != nil {
 		return b, err
 	}
-	d.Restored, d.Recovers = m.marks.Restored, m.recoveryWaits()
-	if plan := m.marks.Recovery; !plan.DiscardsNewer {
-		d.Newest = plan.Last
-	}
+	d.Restored, d.Recovers, d.Plan = m.marks.Restored, m.recoveryWaits(), m.marks.Recovery
 	return m.o.Resume(m.dir, d)
 }
 

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"time"
 
 	"holdfast/internal/cluster/replica"
 	"holdfast/internal/cluster/survey"
@@ -79,7 +80,7 @@ func (s *Stopped) Examine(ctx context.Context, network survey.Network) (f takeov
 	f.Settings.Peers = slices.DeleteFunc(slices.Clone(list.URLs), func(url string) bool { return url == m.o.ListedURL })
 	f.Answers = survey.Ask(ctx, network, f.Directory, f.Settings)
 	if f.Archive = m.config.Archive; f.Archive != "" {
-		f.Archived, f.ArchiveErr = m.archivedRevision(ctx)
+		f.Archived, f.ArchiveErr = m.archivedRevision(ctx, archiveTimeout)
 	}
 	return f, ctx.Err() // a survey that was cut short has seen nothing
 }
@@ -102,8 +103,8 @@ func (m *Member) checkStore(ctx context.Context) error {
 }
 
 // archivedRevision returns the highest revision in the archive of this cluster, or of one that was made from it.
-func (m *Member) archivedRevision(ctx context.Context) (highest ident.Revision, err error) {
-	ctx, cancel := context.WithTimeout(ctx, archiveTimeout)
+func (m *Member) archivedRevision(ctx context.Context, timeout time.Duration) (highest ident.Revision, err error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	place, err := m.openArchive()
 	if err != nil {

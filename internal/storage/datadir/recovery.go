@@ -9,7 +9,8 @@ import (
 )
 
 // RECOVERED and REPLACED have two lines, "recoveries" and "origins". Each has a Go string literal with hexadecimal
-// numbers between spaces. RECOVERING has a line "plan" with six such numbers, and lines "voter" with a peer URL each.
+// numbers between spaces. RECOVERING has a line "plan" with nine such numbers and then the URLs of Loss.Uncompared, and
+// lines "voter" with a peer URL each.
 const (
 	recoveredName   = "RECOVERED"
 	recoveredMagic  = "holdfast recoveries that have made this history"
@@ -27,9 +28,16 @@ type RecoveryPlan struct {
 	Last     ident.Position // the end of the log for which the plan was made
 	From, To ident.Revision // the revision there, and the one at which the recovered cluster begins
 	Voters   []string       // the peer URLs of the confirmed survivors
+	Accepted Loss           // what the operator has seen, and given up with --discard-newer
+}
 
-	// DiscardsNewer says that the operator has accepted the loss of what only other copies have.
-	DiscardsNewer bool
+// Loss is what other copies have, or may have, beyond the survivor of a recovery. The zero value is no loss.
+type Loss struct {
+	Log        ident.Position // the end of the newest log, if that is another member's
+	Uncompared []string       // the peer URLs of members that run, but do not tell how far their logs reach
+
+	Archived      ident.Revision // the end of the archive, if that is above the survivor's revision
+	ArchiveUnread bool           // the archive cannot be read
 }
 
 // Lineage returns the recoveries that have made the history of this directory.
@@ -77,24 +85,46 @@ func (d *Dir) RecoveryPlan() (RecoveryPlan, error) {
 		return RecoveryPlan{}, err
 	}
 	if len(items) > 1 {
-		if n, valid := parseNumbers(items[0]); valid && len(n) == 6 && n[0] != 0 {
-			last := ident.Position{Index: ident.Index(n[1]), Term: ident.Term(n[2])}
-			return RecoveryPlan{n[0], last, ident.Revision(n[3]), ident.Revision(n[4]), items[1:], n[5] == 1}, nil
+		if p, valid := parsePlan(items[0]); valid {
+			p.Voters = items[1:]
+			return p, nil
 		}
 	}
 	return RecoveryPlan{}, &Corruption{d.join(recoveringName), lineOffset(seal(recoveringMagic), 2),
-		"there must be a line with six numbers, and a voter"}
+		"there must be a line with nine numbers, and a voter"}
+}
+
+// parsePlan reads the line "plan". Its short form does not say which loss the operator has seen, so it accepts none.
+func parsePlan(line string) (p RecoveryPlan, valid bool) {
+	const short, full = 6, 9
+	fields := strings.Fields(line)
+	if len(fields) > full {
+		fields, p.Accepted.Uncompared = fields[:full], fields[full:]
+	}
+	n, valid := parseNumbers(strings.Join(fields, " "))
+	if !valid || len(n) != short && len(n) != full {
+		return p, false
+	}
+	p.ID, p.Last = n[0], ident.Position{Index: ident.Index(n[1]), Term: ident.Term(n[2])}
+	p.From, p.To = ident.Revision(n[3]), ident.Revision(n[4])
+	if len(n) == full {
+		p.Accepted.Log = ident.Position{Index: ident.Index(n[5]), Term: ident.Term(n[6])}
+		p.Accepted.Archived, p.Accepted.ArchiveUnread = ident.Revision(n[7]), n[8] == 1
+	}
+	return p, p.ID != 0
 }
 
 // SetRecoveryPlan records a plan durably.
 func (d *Dir) SetRecoveryPlan(p RecoveryPlan) error {
 	d.mustBeWritable()
-	var discards uint64
-	if p.DiscardsNewer {
-		discards = 1
+	var unread uint64
+	if p.Accepted.ArchiveUnread {
+		unread = 1
 	}
-	numbers := formatNumbers(p.ID, uint64(p.Last.Index), uint64(p.Last.Term), uint64(p.From), uint64(p.To), discards)
-	items := append([]string{numbers}, p.Voters...)
+	numbers := formatNumbers(p.ID, uint64(p.Last.Index), uint64(p.Last.Term), uint64(p.From), uint64(p.To),
+		uint64(p.Accepted.Log.Index), uint64(p.Accepted.Log.Term), uint64(p.Accepted.Archived), unread)
+	line := strings.Join(append([]string{numbers}, p.Accepted.Uncompared...), " ")
+	items := append([]string{line}, p.Voters...)
 	return d.writeSealed(recoveringName, encodeList(recoveringMagic, items, "plan", "voter"))
 }
 

@@ -21,7 +21,8 @@ func TestRecoveryFiles(t *testing.T) {
 	defer d.Close()
 	own := ident.Lineage{}.Then(0xa1, []uint64{1, 1 << 63})
 	later := own.Then(0xb2, nil)
-	plan := RecoveryPlan{0xb2, ident.Position{Index: 70, Term: 3}, 12, 1_000_000_012, []string{"https://b:2380"}, true}
+	loss := Loss{ident.Position{Index: 75, Term: 4}, []string{"https://c:2380", "https://d:2380"}, 15, true}
+	plan := RecoveryPlan{0xb2, ident.Position{Index: 70, Term: 3}, 12, 1_000_000_012, []string{"https://b:2380"}, loss}
 	if err := errors.Join(d.SetLineage(own), d.SetReplacedBy(later), d.SetRecoveryPlan(plan)); err != nil {
 		t.Fatal(err)
 	}
@@ -50,5 +51,10 @@ func TestRecoveryFiles(t *testing.T) {
 				t.Errorf("%s of %q is read as %+v, %v", c.name, damaged, got, err)
 			}
 		}
+	}
+	mustWrite(t, d.fs, d.join(recoveringName), golden(t, "RECOVERING-short.v1"))
+	plan.Accepted = Loss{}
+	if got, err := d.RecoveryPlan(); err != nil || !reflect.DeepEqual(got, plan) {
+		t.Errorf("the short form of the plan is read as %+v, %v", got, err)
 	}
 }

@@ -5,7 +5,7 @@
 //
 //	K1  There is no plan while a quorum or another recovery answers (survey.V7). No option changes that.
 //	K2  There is no plan without Choice.DiscardNewer if another copy has more, or cannot tell whether it has.
-//	    The start checks that again.
+//	    The plan records that loss, and the start cancels the plan if it finds a greater one.
 //	K3  The recovered revision is far above that of the member and that of the archive.
 //
 // Use: wiring.Stopped.Examine collects the Facts, Decide makes a Proposal of them, and the next start completes its
@@ -49,7 +49,7 @@ type Facts struct {
 type Choice struct {
 	// Voters names the other members that survive. If it is nil, those that answer do.
 	Voters []string
-	// DiscardNewer accepts the loss of what only other copies have.
+	// DiscardNewer accepts the loss of what only other copies have now.
 	DiscardNewer bool
 }
 
@@ -116,10 +116,11 @@ func Decide(f Facts, c Choice) (p Proposal, err error) {
 	from := f.Applied.Revision
 	p.Plan.Last, p.Plan.From, p.Plan.To = f.Last, from, from+ident.Revision(archive.BumpAbove(from, f.Archived))
 	p.RaisesVersion = f.Applied.MachineVersion < machine.RolesVersion
-	p.Plan.DiscardsNewer, p.HasArchive = c.DiscardNewer, f.Archive != ""
-	p.Newer = d.NewerCopies(f.Last, f.Answers)
-	if sentence := NewerArchive(f.Archive, f.Archived, f.ArchiveErr, from); sentence != "" {
+	p.HasArchive = f.Archive != ""
+	p.Newer, p.Plan.Accepted = d.NewerCopies(p.Plan, f.Answers)
+	if sentence := NewerArchive(p.Plan, f.Archive, f.Archived, f.ArchiveErr); sentence != "" {
 		p.Newer = append(p.Newer, sentence)
+		p.Plan.Accepted.Archived, p.Plan.Accepted.ArchiveUnread = f.Archived, f.ArchiveErr != nil
 	}
 	if len(p.Newer) > 0 && !c.DiscardNewer {
 		return p, fmt.Errorf("%w:\n  %s\nTo go on from this member, accept the loss with --discard-newer",
@@ -150,14 +151,15 @@ func (f *Facts) refusal(own member.Member) error {
 	return nil
 }
 
-// NewerArchive returns a sentence if the archive may have revisions that the member lacks (K2), or "".
-func NewerArchive(location string, archived ident.Revision, err error, own ident.Revision) string {
+// NewerArchive returns a sentence if the archive may have revisions whose loss the plan has not accepted (K2), or "".
+func NewerArchive(plan datadir.RecoveryPlan, location string, archived ident.Revision, err error) string {
 	switch {
-	case err != nil:
+	case err != nil && !plan.Accepted.ArchiveUnread:
 		return fmt.Sprintf("The archive %s cannot be compared: %v. Make it readable for this member.", location, err)
-	case archived > own:
+	case archived > max(plan.From, plan.Accepted.Archived):
 		return fmt.Sprintf("The archive %s reaches revision %d, and this member revision %d. \"holdfast restore\" "+
-			"makes a new cluster of it, which does not stop the old members if they return.", location, archived, own)
+			"makes a new cluster of it, which does not stop the old members if they return.",
+			location, archived, plan.From)
 	}
 	return ""
 }

@@ -62,3 +62,33 @@ func TestDecide(t *testing.T) {
 		}
 	}
 }
+
+// The override accepts the loss that the command has shown, and none of the others.
+func TestOverrideCoversOnlyWhatWasShown(t *testing.T) {
+	losses := map[string]func(*Facts){
+		"a longer log":         peerEndsAt(60, 4),
+		"a later term":         peerEndsAt(55, 5),
+		"an older release":     peerEndsAt(0, 0),
+		"a newer archive":      func(f *Facts) { f.Archived = 25 },
+		"a much newer archive": func(f *Facts) { f.Archived = 30 },
+		"a lost archive":       func(f *Facts) { f.ArchiveErr = errors.New("no route") },
+	}
+	includes := map[string]string{"a later term": "a longer log", "a much newer archive": "a newer archive"}
+	for shown, before := range losses {
+		f := survivor()
+		before(&f)
+		p, err := Decide(f, Choice{DiscardNewer: true})
+		if err != nil {
+			t.Fatal(err)
+		}
+		for found, after := range losses {
+			f := survivor()
+			after(&f)
+			copies, _ := f.Directory.NewerCopies(p.Plan, f.Answers)
+			objection := strings.Join(copies, " ") + NewerArchive(p.Plan, f.Archive, f.Archived, f.ArchiveErr)
+			if covered := found == shown || found == includes[shown]; covered != (objection == "") {
+				t.Errorf("the operator has accepted %s, and the start says of %s: %q", shown, found, objection)
+			}
+		}
+	}
+}
