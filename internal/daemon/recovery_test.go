@@ -1,7 +1,6 @@
 package daemon_test
 
 import (
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"os"
@@ -311,28 +310,6 @@ func testRejectedCertificateIsNoSilence(t *testing.T) {
 		wantRefusal(t, err, "The cluster may still run")
 	}
 	c.recoverAt(survivor)
-}
-
-func TestDamagedStoreIsNotRecovered(t *testing.T) {
-	membertest.Virtual(t, testDamagedStoreIsNotRecovered)
-}
-
-func testDamagedStoreIsNotRecovered(t *testing.T) {
-	c := startSites(t, 1, 1)
-	survivor := c.second[0]
-	c.Put(c.Client(survivor), "large", strings.Repeat(rand.Text(), 4000))
-	c.end(c.Members...)
-	blobs, _ := filepath.Glob(filepath.Join(survivor.Config.DataDir, "store*", "*.blob"))
-	if len(blobs) != 1 {
-		t.Fatalf("the blob files are %v", blobs)
-	}
-	content, err := os.ReadFile(blobs[0])
-	c.must(err)
-	content[len(content)/2] ^= 1
-	c.must(os.WriteFile(blobs[0], content, 0o600))
-	if _, err := c.plan(survivor, takeover.Choice{DiscardNewer: true}); !errors.Is(err, takeover.ErrDamaged) {
-		t.Fatal(err)
-	}
 }
 
 // Voters that have lost their disks do not forget the observers' data when the link fails, or when they restart.

@@ -28,10 +28,18 @@ func (m *Member) recoveryWaits() bool {
 }
 
 // checkRecoveryPlan refuses a start that cannot complete the plan as the operator has confirmed it.
-func (m *Member) checkRecoveryPlan() error {
+// It runs before the survey, so a member that cannot recover never keeps another one from doing so.
+// openErr is the result of openData.
+func (m *Member) checkRecoveryPlan(openErr error) error {
+	err := openErr
+	if err == nil {
+		err = m.recheckStore()
+	}
 	switch {
-	case m.marks.Recovery.ID == 0:
-		return nil
+	case isDamage(err):
+		return m.refuseDamagedSurvivor(err)
+	case err != nil:
+		return err
 	case m.config.ForceNewCluster:
 		return errors.New("this start completes \"holdfast recover\": leave --force-new-cluster out")
 	case !m.recoveryWaits():

@@ -44,8 +44,8 @@ func (m *Member) openMember() error {
 		return errors.New("--force-new-cluster cannot use this member, because its store is damaged; nothing was changed: leave the flag out, and use " +
 			"another survivor; if there is none, restore the archive or the last backup (holdfast restore)")
 	}
-	if err == nil {
-		if err := m.checkRecoveryPlan(); err != nil {
+	if m.marks.Recovery.ID != 0 {
+		if err := m.checkRecoveryPlan(err); err != nil {
 			return err
 		}
 	}

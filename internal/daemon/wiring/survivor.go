@@ -15,7 +15,6 @@ import (
 	"holdfast/internal/feature/recovery/takeover"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/storage/datadir"
-	"holdfast/internal/storage/store"
 )
 
 // Stopped is the data directory of a member that does not run, for "holdfast recover". It stays locked until Close.
@@ -59,7 +58,9 @@ func (s *Stopped) Examine(ctx context.Context, network survey.Network) (f takeov
 	if m.marks.Quarantine.Cause != "" {
 		return f, fmt.Errorf("%w (%s)", takeover.ErrQuarantined, m.marks.Quarantine.Cause)
 	}
-	if err := m.checkStore(ctx); err != nil {
+	if err := m.checkStore(ctx); isDamage(err) {
+		return f, fmt.Errorf("%w (%w)", takeover.ErrDamaged, err)
+	} else if err != nil {
 		return f, err
 	}
 	end, err := replica.Preview(m.dir.Identity().Member, m.log, m.state)
@@ -83,23 +84,6 @@ func (s *Stopped) Examine(ctx context.Context, network survey.Network) (f takeov
 		f.Archived, f.ArchiveErr = m.archivedRevision(ctx, archiveTimeout)
 	}
 	return f, ctx.Err() // a survey that was cut short has seen nothing
-}
-
-// checkStore reads all files of the store. A recovery replaces every other copy with this one, so it must be intact.
-func (m *Member) checkStore(ctx context.Context) error {
-	tables, err := m.db.Tables()
-	if err != nil {
-		return err
-	}
-	for _, table := range tables {
-		err := m.db.CheckTable(table, func(int) error { return ctx.Err() })
-		if _, damaged := errors.AsType[*store.Corruption](err); damaged && ctx.Err() == nil {
-			return fmt.Errorf("%w (%w)", takeover.ErrDamaged, err)
-		} else if err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // archivedRevision returns the highest revision in the archive of this cluster, or of one that was made from it.
