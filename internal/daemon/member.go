@@ -293,6 +293,7 @@ func (m *Member) openCore(ctx context.Context, o Options) (err error) {
 	m.node = m.core.Node()
 	m.startRecord()
 	m.startup.setNode(m.node)
+	m.node.Peers.HandleCall(node.CallReport, m.startup.refuseReport)
 	metric.Collect(m.registry, m.reportMetrics)
 	m.logIgnoredBootstrapFlags()
 	return nil

@@ -130,8 +130,8 @@ var errOtherVersion = errors.New("it runs another version of Holdfast, which thi
 func (m *Member) callPeer(ctx context.Context, to ident.MemberID, method string, request []byte) ([]byte, error) {
 	b, err := m.transport.Call(ctx, to, method, request)
 	if _, ok := errors.AsType[*transport.RemoteError](err); ok {
-		if strings.Contains(err.Error(), node.ErrStarting.Error()) {
-			return nil, node.ErrStarting
+		if _, awaited, starts := strings.Cut(err.Error(), node.ErrStarting.Error()); starts {
+			return nil, fmt.Errorf("%w%s", node.ErrStarting, awaited)
 		}
 		return nil, errOtherVersion
 	}

@@ -9,6 +9,7 @@ import (
 	"go.uber.org/zap"
 
 	"holdfast/internal/cluster/node"
+	"holdfast/internal/feature/diagnose/doctor"
 	"holdfast/internal/lib/ident"
 )
 
@@ -73,6 +74,9 @@ func (s *startup) describe() string {
 		return doing
 	}
 	status := n.Status()
+	if cause := n.Snapshots.MissingRoom(); cause != "" && status.Applied == 0 {
+		return doctor.WaitsForRoom + cause
+	}
 	if a, ok := n.Snapshots.Progress(); ok {
 		of := ""
 		if a.Of > 0 {
@@ -89,6 +93,12 @@ func (s *startup) describe() string {
 		return fmt.Sprintf("applying the log: %d of %d entries", status.Applied, status.Index)
 	}
 	return fmt.Sprintf("waiting for the leader, member %v, to confirm that this member is up to date", status.Leader)
+}
+
+// refuseReport answers the other members' requests for a report until the member serves. All releases find the text of
+// node.ErrStarting in the answer.
+func (s *startup) refuseReport(context.Context, string, []byte) ([]byte, error) {
+	return nil, fmt.Errorf("%w: %s", node.ErrStarting, s.describe())
 }
 
 func mebibytes(n uint64) string { return fmt.Sprintf("%.1f MiB", float64(n)/(1<<20)) }

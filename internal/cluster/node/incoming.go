@@ -190,7 +190,23 @@ func (in *incomingSnapshot) Write(number uint64, chunk []byte) error {
 	err := in.mu.builder.Write(number, chunk)
 	in.expected.Store(in.mu.builder.Header().Bytes)
 	in.arrived.Store(in.mu.builder.Bytes())
+	var noRoom *error
+	if errors.Is(err, snapshot.ErrNoRoom) {
+		noRoom = new(err)
+	}
+	in.node.Snapshots.noRoom.Store(noRoom)
 	return err
+}
+
+// MissingRoom says why the disk keeps a member without data from receiving it, or is empty.
+func (s *Snapshots) MissingRoom() string {
+	if refusal := s.noRoom.Load(); refusal != nil {
+		return (*refusal).Error()
+	}
+	if s.node.Space.low.Load() { // such a member takes no entries, so it may not even be offered a snapshot
+		return s.node.NoSpaceReason()
+	}
+	return ""
 }
 
 // Finish completes the new store, opens it, and tells raft.

@@ -24,6 +24,7 @@ type Snapshots struct {
 	node   *Node
 	wanted mailbox[*raftpb.Message] // raft's requests to send a snapshot
 	count  atomic.Uint64            // snapshots and backups so far
+	noRoom atomic.Pointer[error]    // why the last chunk that arrived did not fit on the disk, or nil
 
 	mu struct {
 		sync.Mutex

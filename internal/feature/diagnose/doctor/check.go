@@ -37,6 +37,7 @@ func checkAll(f *facts) *findingList {
 	f.checkBackups(r)
 	f.checkPeerLists(r, members)
 	f.checkCopies(r)
+	f.checkNewcomers(r)
 	for _, m := range members {
 		f.checkOwnState(r, m)
 	}

@@ -50,6 +50,7 @@ func document() string {
 		{"Connections to a member", connectionConditions},
 		{"The secret and the certificates of clients", secretConditions},
 		{"The list of --peers", peerListConditions},
+		{"Observers and recoveries", siteConditions},
 		{"Encryption at rest", keyConditions},
 		{"A member", memberConditions},
 		{"A data directory", directoryConditions},

@@ -24,6 +24,20 @@ var peerListConditions = []Condition{
 			"--force-new-cluster, such folders may be the only copy of the lost writes."},
 }
 
+// WaitsForRoom precedes the cause when a starting member says that its disk cannot take the cluster's data. Such a
+// member has no report, so clients match this text, and it must not change.
+const WaitsForRoom = "waiting for disk space: "
+
+// checkNewcomers reports the members that are admitted, but have no room for the data.
+func (f *facts) checkNewcomers(r *findingList) {
+	for _, member := range f.members {
+		report, _ := f.reportOf(member.ID)
+		if _, cause, waits := strings.Cut(report.GetError(), WaitsForRoom); waits {
+			r.add("newcomer-disk-full", "urls", strings.Join(member.PeerURLs, ","), "cause", cause)
+		}
+	}
+}
+
 // checkPeerLists compares the lists of the members with each other and with the membership.
 func (f *facts) checkPeerLists(r *findingList, members []*endpointState) {
 	for _, m := range members {

@@ -72,6 +72,9 @@ var siteConditions = []Condition{
 			"gone for good, remove the file REPLACED from the directories of the others."},
 	{"one-copy", Warning, "After the recovery, only {name} has the data.",
 		"Start the other members of the peer list; they copy it by themselves. If there are none, take a backup now."},
+	{"newcomer-disk-full", Warning, "The disk of the joining member at {urls} is too full for the data ({cause}).",
+		"Free up space there or enlarge the disk. The member then joins by itself. If its data directory has the " +
+			"folder removed/, move that to another disk. Do not delete it while only one member has the data."},
 	{"observer-silent", Warning, "The observer {name} does not answer: {cause}." + votersUnaffected,
 		"Start it, or check its log and the network. If it is not coming back, take it out of the peer list, " +
 			"or without a list remove it: \"holdfast member remove {id}\"."},

@@ -195,6 +195,15 @@ func TestOneCopy(t *testing.T) {
 	provoked.Store("one-copy", true)
 }
 
+func TestNewcomerWithoutRoom(t *testing.T) {
+	t.Parallel()
+	s := newSites()
+	s.lose(3)
+	s.Members[3].Connected, s.Members[3].Error = true, "this member is still starting: waiting for disk space: 5 free"
+	expect(t, Summarize(s.OverviewResponse, nil).Findings, "newcomer-disk-full",
+		"The disk of the joining member at http://m4.example:2380 is too full for the data (5 free).")
+}
+
 // A client that reaches two histories is told so, even if they have had no contact.
 func TestTwoHistories(t *testing.T) {
 	t.Parallel()
