@@ -14,6 +14,8 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"holdfast/internal/daemon/wiring"
+	"holdfast/internal/feature/recovery/takeover"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/testkit/membertest"
 	"holdfast/internal/testkit/servertest"
@@ -186,4 +188,70 @@ func testSwitchOfSites(t *testing.T) {
 	c.wipe(c.main[0])
 	c.Start(c.main...) // their list still calls them voters
 	c.roles(c.second, c.main)
+}
+
+// An observer with wrong data stops no voter, cannot be recovered from, and is repaired like any member.
+func TestObserverInQuarantine(t *testing.T) {
+	membertest.Virtual(t, func(t *testing.T) {
+		c := startSites(t, 3, 1)
+		observer := c.second[0]
+		observer.End()
+		divergeStoreAt(t, observer.FS, observer.Config.DataDir)
+		c.Start(observer)
+		c.Put(c.Client(c.main...), "after", "1")
+		alarmed(c.Cluster, c.main[0], observer.ID())
+		c.Put(c.Client(c.main...), "after", "2")
+
+		if _, err := c.plan(observer, takeover.Choice{DiscardNewer: true}); !errors.Is(err, takeover.ErrQuarantined) {
+			t.Errorf("holdfast recover: %v", err)
+		}
+		c.Start(observer)
+		client := c.Client(observer)
+		c.Eventually("the repair", func(ctx context.Context) error { return repairCall(ctx, client) })
+		alarmed(c.Cluster, c.main[0], 0)
+		c.roles(c.main, c.second)
+		c.MustRead(client, "after", "2")
+	})
+}
+
+// The leader does not keep its log for an observer that answers but takes no entries.
+func TestLogForObserverIsBounded(t *testing.T) {
+	membertest.Virtual(t, func(t *testing.T) {
+		c := startSites(t, 1, 1)
+		voter, observer := c.main[0], c.second[0]
+		c.end(c.Members...)
+		voter.Options.Sizes = wiring.Sizes{SegmentBytes: 128 << 10, FlushLogBytes: 128 << 10, KeepLogBytes: 256 << 10}
+		observer.FS = &gaugedDisk{FS: observer.FS}
+		setRoom(noRoom, observer)
+		c.Start(c.Members...)
+		client := c.Client(voter)
+		for range 100 {
+			c.Put(client, "rewritten", strings.Repeat("x", 30_000))
+			time.Sleep(50 * time.Millisecond)
+		}
+		needed := observer.Node().Replica.Log().LastIndex() + 1
+		if first := voter.Node().Replica.Log().FirstIndex(); first <= needed {
+			t.Errorf("the leader's log begins at entry %d, and the observer needs entry %d", first, needed)
+		}
+		c.Put(client, "last", "1")
+		setRoom(ampleRoom, observer)
+		c.MustRead(c.Client(observer), "last", "1")
+	})
+}
+
+// Under NOSPACE, a client of a voter may write as much beside observers as without them.
+func TestObserversLeaveAllowance(t *testing.T) {
+	accepted := func(observers int) (bytes int) {
+		membertest.Virtual(t, func(t *testing.T) {
+			c := startSites(t, 1, observers, "--quota-backend-bytes=1048576")
+			client := c.Client(c.main...)
+			leakUntilRefused(t, client, 50_000, func(i int) string { return fmt.Sprint("large/", i) })
+			time.Sleep(3 * time.Second)
+			bytes = leakUntilRefused(t, client, 900, func(i int) string { return fmt.Sprint("small/", i) })
+		})
+		return bytes
+	}
+	if alone, beside := accepted(0), accepted(3); alone == 0 || beside < alone {
+		t.Errorf("a voter accepts %d bytes alone, and %d beside observers", alone, beside)
+	}
 }

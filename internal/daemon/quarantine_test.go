@@ -26,7 +26,12 @@ import (
 // others'.
 func divergeStore(t *testing.T, fs vfs.FS) {
 	t.Helper()
-	dir, err := datadir.Open(fs, "data", datadir.Options{})
+	divergeStoreAt(t, fs, "data")
+}
+
+func divergeStoreAt(t *testing.T, fs vfs.FS, path string) {
+	t.Helper()
+	dir, err := datadir.Open(fs, path, datadir.Options{})
 	if err != nil {
 		t.Fatal(err)
 	}

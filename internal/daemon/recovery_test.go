@@ -15,6 +15,7 @@ import (
 
 	"holdfast/internal/feature/recovery/takeover"
 	"holdfast/internal/holdfastpb"
+	"holdfast/internal/lib/crypt/crypttest"
 	"holdfast/internal/testkit/membertest"
 	"holdfast/internal/testkit/servertest"
 )
@@ -355,4 +356,20 @@ func testStuckSurvivorBlocksNoOther(t *testing.T) {
 	}
 	c.Start(healthy)
 	c.MustRead(c.Client(healthy), "new", "1")
+}
+
+// The key of an encrypted observer is the authority for its recovery.
+func TestEncryptedRecovery(t *testing.T) {
+	membertest.Virtual(t, func(t *testing.T) {
+		c := startSites(t, 1, 1, "--encryption-key="+crypttest.KeyFile(t))
+		survivor, keys := c.second[0], c.second[0].Config.EncryptionKey
+		c.end(c.Members...)
+		survivor.Config.EncryptionKey = nil
+		_, err := c.plan(survivor, takeover.Choice{DiscardNewer: true})
+		wantRefusal(t, err, "--encryption-key")
+		survivor.Config.EncryptionKey = keys
+		c.recoverAt(survivor)
+		c.Start(c.main...)
+		c.roles(c.second, c.main)
+	})
 }

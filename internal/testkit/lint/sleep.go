@@ -18,6 +18,7 @@ var sleepers = map[string]string{
 	"internal/daemon/wrongguess_test.go":                   onlyInBubbles,
 	"internal/daemon/mistakes_test.go":                     onlyInBubbles,
 	"internal/daemon/restored_test.go":                     onlyInBubbles,
+	"internal/daemon/survivorstore_test.go":                onlyInBubbles,
 	"internal/cli/admin/ledger_test.go":                    onlyInBubbles,
 	"internal/feature/recovery/objstore/stall_test.go":     onlyInBubbles,
 	"internal/lib/writeback/writeback_test.go":             onlyInBubbles,
