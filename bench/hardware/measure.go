@@ -124,11 +124,11 @@ func measureWork(ctx context.Context, p pair, c *launch.Cluster, length time.Dur
 	if err != nil {
 		return result{}, err
 	}
-	sentBefore, errBefore := sentKB(c)
+	sentBefore := sentKB(c)
 	run()
-	sentAfter, errAfter := sentKB(c)
+	sent := sentKB(c) - sentBefore
 	after, err := spent(c)
-	if err := errors.Join(err, errBefore, errAfter, ctx.Err()); err != nil {
+	if err := errors.Join(err, ctx.Err()); err != nil {
 		return result{}, err
 	}
 	r, seconds := result{outcomes: l.outcomes}, length.Seconds()
@@ -142,22 +142,16 @@ func measureWork(ctx context.Context, p pair, c *launch.Cluster, length time.Dur
 		r.costs[i] = (after[i] - before[i]) / seconds
 	}
 	r.costs[zeroKB] = after[zeroKB]
-	if p.links != "" { // otherwise the members share the machine's network
-		r.sentKB = (sentAfter - sentBefore) / seconds
-	}
+	r.sentKB = sent / seconds
 	return r, nil
 }
 
-// sentKB returns what the site of the mean member has sent since its start.
-func sentKB(c *launch.Cluster) (mean float64, err error) {
-	for _, m := range c.Members {
-		sent, err := usage.SentBytes(m.Pid())
-		if err != nil {
-			return 0, fmt.Errorf("read the traffic of %s: %w", m.Name, err)
-		}
-		mean += float64(sent) / 1000 / float64(len(c.Members))
+// sentKB returns what the site of the mean member has sent to the others, or 0 if the cluster has no links.
+func sentKB(c *launch.Cluster) float64 {
+	if c.Sites() == nil {
+		return 0
 	}
-	return mean, nil
+	return float64(c.Sites().Bytes()) / 1000 / float64(len(c.Members))
 }
 
 // settle waits until the large writes that follow a start have ended. Those that never end count as costs of the work.
