@@ -33,9 +33,9 @@ var markers = []marker{
 	{formatName, showsMember | showsData | needed},
 	{storeName, showsMember | showsData | needed},
 	{keysName, needed}, // Init removes it with checks of its own: see removeOldKey
-	{quarantineName, showsData | needed},
-	{forcedName, 0},
-	{noSpaceName, 0},
+	{quarantineName, showsData | needed | removedBeforeInit},
+	{forcedName, 0}, // it guards against a forgotten flag, which outlasts the data too
+	{noSpaceName, removedBeforeInit},
 	{unsyncedName, 0},
 	{removingName, showsMember | neverSetAside},
 	{memberName, showsData | neverSetAside}, // the guard; a folder of this name has the data of etcd or Holdfast

@@ -1,11 +1,16 @@
 package datadir
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"holdfast/internal/lib/ident"
 )
 
 // Each name in capital letters that the package's code has is one row of the table, and is on the page of formats.
@@ -46,5 +51,40 @@ func TestEveryMarkerHasARow(t *testing.T) {
 	}
 	for name := range names {
 		t.Errorf("%s has no row in markers", name)
+	}
+}
+
+// An operator removes the data of a member, but not its markers. They must not apply to the next member, whose first
+// store has the same name.
+func TestInitForgetsAnEarlierMember(t *testing.T) {
+	fs := vfs.NewMem()
+	create := func() *Dir {
+		d, err := Open(fs, "data", Options{})
+		if err == nil {
+			id := ident.Identity{Cluster: 1, Member: 2, Incarnation: 3}
+			err = d.Init(id, "n", func(_, _ string) error { return nil })
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		return d
+	}
+	d := create()
+	err := errors.Join(d.SetQuarantine("damage", true), d.SetRanOutOfSpace(true), d.Close())
+	for _, name := range []string{formatName, storeName, logName, "store-1"} {
+		err = errors.Join(err, fs.RemoveAll(d.join(name)))
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	d = create()
+	_, quarantined, errQuarantine := d.Quarantine()
+	full, errFull := d.RanOutOfSpace()
+	if err := errors.Join(errQuarantine, errFull, d.Close()); err != nil {
+		t.Fatal(err)
+	}
+	if quarantined || full {
+		t.Errorf("the new member is quarantined: %v, out of space: %v", quarantined, full)
 	}
 }
