@@ -52,6 +52,10 @@ const renewalSlack = 100
 // lessWork is by how many percentage points more the release must fail a kind of request until its costs say nothing.
 const lessWork = 10
 
+// backlogFactor is how many times longer the release's median request must take until its syncs say nothing. Its
+// requests then wait in a backlog, where many share a sync.
+const backlogFactor = 10
+
 var costMargins = [len(costs{})]struct {
 	name string
 	margin
@@ -74,15 +78,21 @@ type figure struct {
 
 // figuresOf returns the figures of one run of a pair.
 func figuresOf(results [roles]result) (figures []figure) {
-	releaseDidLess := false
+	releaseDidLess, releaseHasBacklog := false, false
 	for _, kind := range kindsOf(results) {
 		failed := failureFigure(results, kind)
 		figures = append(append(figures, failed), latencyFigures(results, kind)...)
 		releaseDidLess = releaseDidLess || failed.values[release] > failed.values[build]+lessWork
+		median := func(r role) time.Duration { return stats.Percentile(results[r].outcomes[kind].took, 0.5) }
+		releaseHasBacklog = releaseHasBacklog || median(release) > backlogFactor*median(build)
 	}
 	for i, cost := range costMargins {
 		f := figure{name: cost.name}
-		if !releaseDidLess { // requests that it has turned away have cost it nothing
+		switch {
+		case releaseDidLess: // requests that it has turned away have cost it nothing
+		case releaseHasBacklog && i == flushes:
+			f.margins = map[role]margin{etcd: cost.margin}
+		default:
 			f.margins = map[role]margin{release: cost.margin}
 		}
 		for r := range roles {

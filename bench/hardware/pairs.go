@@ -71,6 +71,7 @@ var usualPairs = []string{
 	"registry@small-volume", "registry@zones",
 	"locks@uneven-storage", "locks@stalling-storage", "locks@regions",
 	"sequential@good-volume", "sequential@hard-disk",
+	"idle@zones", "readers@regions", "snapshot@small-volume", "import@sd-card+used", "reboot@hard-disk",
 	"observers@good-volume", "faulty-observers@good-volume", "site-loss@regions",
 }
 
