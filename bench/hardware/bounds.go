@@ -38,6 +38,23 @@ var boundsOf = map[string][]bound{
 	},
 }
 
+// tradeOffs has the costs that follow from a bound on latency. 0.5.0 avoids them by letting requests wait, so they are
+// compared with etcd's instead of the release's.
+var tradeOffs = map[string]bound{
+	"readers@regions":  {"ms of CPU a second", atMostEtcd},              // fewer reads share a confirmation
+	"reboot@hard-disk": {"syncs a second", costMargins[flushes].margin}, // fewer writes share a sync
+}
+
+// judgePair returns the findings of the margins and of the pair's bounds.
+func judgePair(name string, results [roles]result) []string {
+	findings, bounds := judge(results), slices.Clone(boundsOf[name])
+	if cost, traded := tradeOffs[name]; traded {
+		findings = slices.DeleteFunc(findings, func(f string) bool { return f == worse(cost.figure, release) })
+		bounds = append(bounds, cost)
+	}
+	return append(findings, judgeBounds(bounds, results)...)
+}
+
 // judgeBounds returns a sentence for each bound that the build breaks. Like those of judge, they have no measured
 // numbers.
 func judgeBounds(bounds []bound, results [roles]result) (findings []string) {

@@ -32,3 +32,23 @@ func TestBounds(t *testing.T) {
 		}
 	}
 }
+
+// A trade-off frees one cost of one pair from the release's figure, but not from etcd's.
+func TestTradeOffs(t *testing.T) {
+	spending := func(c costs) result { return costing(with("update pod", timed(0, 0)), c) }
+	for _, c := range []struct {
+		pair     string
+		ours     costs
+		findings int
+	}{
+		{"reboot@hard-disk", costs{flushes: 70}, 0},
+		{"reboot@hard-disk", costs{flushes: 90}, 1},
+		{"reboot@hard-disk", costs{writtenKB: 70}, 1},
+		{"reboot@fast", costs{flushes: 70}, 1},
+	} {
+		results := [roles]result{spending(c.ours), spending(costs{flushes: 30}), spending(costs{flushes: 70})}
+		if findings := judgePair(c.pair, results); len(findings) != c.findings {
+			t.Errorf("%s with the costs %v: %q", c.pair, c.ours, findings)
+		}
+	}
+}

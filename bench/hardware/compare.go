@@ -46,7 +46,7 @@ func compare(out io.Writer, p pair, measure measurer) ([]string, error) {
 			}
 		}
 		report(out, title, results)
-		return append(judge(results), judgeBounds(boundsOf[p.name], results)...), nil
+		return judgePair(p.name, results), nil
 	}
 	first, err := once(p.name, build, release, etcd)
 	if len(first) == 0 {

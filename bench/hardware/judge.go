@@ -52,10 +52,6 @@ const renewalSlack = 100
 // lessWork is by how many percentage points more the release must fail a kind of request until its costs say nothing.
 const lessWork = 10
 
-// backlogFactor is how many times longer the release's median request must take until its syncs say nothing. Its
-// requests then wait in a backlog, where many share a sync.
-const backlogFactor = 10
-
 var costMargins = [len(costs{})]struct {
 	name string
 	margin
@@ -78,21 +74,15 @@ type figure struct {
 
 // figuresOf returns the figures of one run of a pair.
 func figuresOf(results [roles]result) (figures []figure) {
-	releaseDidLess, releaseHasBacklog := false, false
+	releaseDidLess := false
 	for _, kind := range kindsOf(results) {
 		failed := failureFigure(results, kind)
 		figures = append(append(figures, failed), latencyFigures(results, kind)...)
 		releaseDidLess = releaseDidLess || failed.values[release] > failed.values[build]+lessWork
-		median := func(r role) time.Duration { return stats.Percentile(results[r].outcomes[kind].took, 0.5) }
-		releaseHasBacklog = releaseHasBacklog || median(release) > backlogFactor*median(build)
 	}
 	for i, cost := range costMargins {
 		f := figure{name: cost.name}
-		switch {
-		case releaseDidLess: // requests that it has turned away have cost it nothing
-		case releaseHasBacklog && i == flushes:
-			f.margins = map[role]margin{etcd: cost.margin}
-		default:
+		if !releaseDidLess { // requests that it has turned away have cost it nothing
 			f.margins = map[role]margin{release: cost.margin}
 		}
 		for r := range roles {
@@ -168,11 +158,15 @@ func (f figure) worseThan() (others []role) {
 	return others
 }
 
+func worse(figure string, than role) string {
+	return fmt.Sprintf("%s is worse than with %s", figure, than)
+}
+
 // judge returns a sentence for each way in which the build is worse. They have no numbers, so runs can be compared.
 func judge(results [roles]result) (findings []string) {
 	for _, f := range figuresOf(results) {
 		for _, other := range f.worseThan() {
-			findings = append(findings, fmt.Sprintf("%s is worse than with %s", f.name, other))
+			findings = append(findings, worse(f.name, other))
 		}
 	}
 	// No work has a fault. Without this rule, failures would pass wherever both other servers are overloaded.

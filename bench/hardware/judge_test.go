@@ -60,8 +60,6 @@ func TestJudge(t *testing.T) {
 			"ms of CPU a second is worse than with release",
 			"kB of zeros in all is worse than with release",
 		}},
-		{"the release has a backlog", costing(good, costs{flushes: 50}), slow, costing(good, costs{flushes: 40}),
-			[]string{"syncs a second is worse than with etcd"}},
 		{"the release has done less", costing(good, dear), costing(put(failing(101)), cheap), good, nil},
 	} {
 		if got := judge([roles]result{c.build, c.release, c.etcd}); !slices.Equal(got, c.want) {
