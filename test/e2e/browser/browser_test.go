@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"os"
 	"os/exec"
 	"strings"
@@ -13,6 +14,7 @@ import (
 	"time"
 
 	"github.com/chromedp/cdproto/emulation"
+	"github.com/chromedp/cdproto/runtime"
 	"github.com/chromedp/cdproto/security"
 	"github.com/chromedp/chromedp"
 
@@ -174,10 +176,22 @@ func (w *window) until(condition string) {
 	w.within(waitTimeout, condition)
 }
 
+// poll waits in the page. chromedp.Poll does the same, but right after a navigation it may still address the old page.
+const poll = `async (condition, timeout) => {
+	const deadline = performance.now() + timeout
+	while (!condition()) {
+		if (performance.now() > deadline) throw new Error('timed out')
+		await new Promise(resume => setTimeout(resume, 20))
+	}
+	return true
+}`
+
 // within is until for what may take longer.
 func (w *window) within(timeout time.Duration, condition string) {
 	w.t.Helper()
-	_, err := chromedp.Run(w.ctx, chromedp.Poll[bool]("Boolean("+condition+")", chromedp.WithPollingTimeout(timeout), chromedp.WithPollingInterval(20*time.Millisecond)))
+	script := fmt.Sprintf("(%s)(() => Boolean(%s), %d)", poll, condition, timeout.Milliseconds())
+	asUser := func(p *runtime.EvaluateParams) { p.UserGesture = new(true) }
+	_, err := chromedp.Run(w.ctx, chromedp.Evaluate[bool](script, chromedp.EvalAwaitPromise, asUser))
 	if err != nil {
 		text, _ := chromedp.Run(w.ctx, chromedp.Evaluate[string]("document.body.innerText"))
 		w.t.Fatalf("waiting for %s: %v\nthe page says: %.2000s", condition, err, text)
