@@ -36,6 +36,7 @@ require go.etcd.io/bbolt v1.5.1
 
 require (
 	github.com/minio/minio-go/v7 v7.4.1
+	github.com/yuin/goldmark/v2 v2.1.17
 	go.opentelemetry.io/contrib/instrumentation/google.golang.org/grpc/otelgrpc v0.73.0
 	go.opentelemetry.io/otel v1.48.0
 	go.opentelemetry.io/otel/exporters/otlp/otlptrace/otlptracegrpc v1.48.0

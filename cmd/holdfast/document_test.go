@@ -34,7 +34,7 @@ func document(t *testing.T) string {
 	describe = func(c *cobra.Command) {
 		path := strings.Fields(c.CommandPath())[1:]
 		if len(path) == 1 {
-			fmt.Fprintf(&table, "| [%s](#%[1]s) | %s |\n", c.Name(), c.Short)
+			fmt.Fprintf(&table, "| [%s](#%[1]s) | %s |\n", c.Name(), strings.ReplaceAll(c.Short, "<", "&lt;"))
 		}
 		fmt.Fprintf(&sections, "\n#%s %s\n\n", strings.Repeat("#", len(path)), strings.Join(path, " "))
 		if c.Name() == "serve" {

@@ -13,6 +13,7 @@ import (
 
 func manCommand(f *connect.Program) *cobra.Command {
 	var dir string
+	var html bool
 	c := &cobra.Command{
 		Use:   "man [command]",
 		Short: "Print the manual page of this program or of a command",
@@ -21,12 +22,24 @@ func manCommand(f *connect.Program) *cobra.Command {
   PROGRAM man lease | man -l -
 
 With --dir the pages of the program and of all its commands are written into a directory, such as
-/usr/local/share/man/man1. "man PROGRAM-lease" then shows the same page.`,
+/usr/local/share/man/man1. "man PROGRAM-lease" then shows the same page.
+
+With --html and --dir, the whole manual is written as a static site instead. Open its index.html in a browser, or put
+the directory on a web server.`,
 		Annotations:           map[string]string{cmdline.LocalAnnotation: "true"},
 		DisableFlagsInUseLine: true,
 		RunE: cmdline.Action(func(cmd *cobra.Command, args []string) error {
 			root := cmd.Root()
 			root.InitDefaultHelpCmd()
+			if html {
+				if dir == "" || len(args) > 0 {
+					return cmdline.BadArguments("--html writes the whole manual; give it --dir, and no command")
+				}
+				if err := writeSite(dir, f.Version.Holdfast); err != nil {
+					return cmdline.WithExitCode(cmdline.ExitFailed, fmt.Errorf("write the manual: %w", err))
+				}
+				return nil
+			}
 			if dir != "" {
 				if len(args) > 0 {
 					return cmdline.BadArguments("--dir writes the pages of all commands; leave %q out", args[0])
@@ -45,6 +58,7 @@ With --dir the pages of the program and of all its commands are written into a d
 		}),
 	}
 	c.Flags().StringVar(&dir, "dir", "", "write the pages of all commands into this `directory`")
+	c.Flags().BoolVar(&html, "html", false, "with --dir, write the whole manual as a static site")
 	_ = c.MarkFlagDirname("dir")
 	return c
 }

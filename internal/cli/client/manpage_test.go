@@ -46,6 +46,12 @@ func TestManPages(t *testing.T) {
 	if one := run("man", "lease", "grant"); !strings.HasPrefix(one.stdout, `.TH "HOLDFAST\-LEASE" 1`) {
 		t.Errorf("man lease grant: code %d, %.40q", one.code, one.stdout)
 	}
+	if got := run("man", "--html"); got.code != cmdline.ExitBadArguments {
+		t.Errorf("--html without --dir: %+v", got)
+	}
+	if got := run("man", "--html", "--dir="+dir+"/holdfast.1"); got.code != cmdline.ExitFailed {
+		t.Errorf("--html into a file: %+v", got)
+	}
 	if none := run("man", "leese"); none.code != cmdline.ExitBadArguments {
 		t.Errorf("man leese: code %d, said %q", none.code, none.stdout+none.stderr)
 	}

@@ -13,12 +13,13 @@ import (
 // folder and of the folders before it. The root package and cli are both above daemon, and only cmd
 // imports them.
 var layers = []string{
+	"docs", "examples", "monitoring", // the manual is made of their files
 	"internal/lib", "internal/holdfastpb", "internal/config",
 	"internal/storage", "internal/state", "internal/cluster",
 	"internal/feature/migrate", "internal/feature/recovery", "internal/feature/audit", "internal/feature/diagnose",
 	"internal/api", "internal/daemon", ".",
 	"internal/testkit/virtualtime", "internal/testkit/memnet", // holdfasttest shares these with our own tests
-	"holdfasttest", "holdfastpb", "internal/cli", "cmd", "internal/testkit", "test", "examples",
+	"holdfasttest", "holdfastpb", "internal/cli", "cmd", "internal/testkit", "test",
 }
 
 // layerOf returns the position in layers of the package in dir, or -1.
