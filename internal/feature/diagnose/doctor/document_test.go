@@ -34,7 +34,8 @@ In a running cluster it checks the size of values in the first %d MiB, in
 key order; in a data directory, all. It also checks etcd clusters, except for
 what only Holdfast's metrics show.
 
-Below, errors are bold and the others are warnings. Braces mark details.
+Below, errors are bold and the others are warnings. Braces mark details. Each id links to the section of the manual that
+the console shows for it; the doctor's sections.go has these links.
 `
 
 // document returns docs/dev/findings.md. It omits the advice, because the doctor prints that
@@ -57,7 +58,7 @@ func document() string {
 	} {
 		fmt.Fprintf(&b, "\n## %s\n\n| id | message |\n|---|---|\n", part.title)
 		for _, c := range part.list {
-			id := "`" + c.ID + "`"
+			id := "[`" + c.ID + "`](../" + Section(c.ID) + ")"
 			if c.Severity == Error {
 				id = "**" + id + "**"
 			}

@@ -48,6 +48,26 @@ func TestTable(t *testing.T) {
 	}
 }
 
+// TestSections: every condition has one section of the manual, and the sections name no other ids.
+func TestSections(t *testing.T) {
+	t.Parallel()
+	uses := map[string]int{}
+	for _, s := range sections {
+		for _, id := range s.ids {
+			uses[id]++
+		}
+	}
+	for _, c := range conditions {
+		if uses[c.ID] != 1 {
+			t.Errorf("sections.go has %s %d times, not once", c.ID, uses[c.ID])
+		}
+		delete(uses, c.ID)
+	}
+	if len(uses) > 0 {
+		t.Errorf("sections.go has ids of no condition: %v", uses)
+	}
+}
+
 // TestOrder checks Y4: errors before warnings, and then the order of the table.
 func TestOrder(t *testing.T) {
 	t.Parallel()

@@ -1,0 +1,96 @@
+package doctor
+
+import "slices"
+
+// Section returns the section of the manual for the finding with this id, as a link that is relative to the folder
+// docs. It is empty if there is no such finding.
+func Section(id string) string {
+	for _, s := range sections {
+		if slices.Contains(s.ids, id) {
+			return s.link
+		}
+	}
+	return ""
+}
+
+// sections has every condition once. The generated docs/dev/findings.md has these links, so the tests of the manual
+// notice when a section moves.
+var sections = []struct {
+	link string
+	ids  []string
+}{
+	{"operations/troubleshooting.md#requests-are-slow", []string{
+		"member-lagging", "apply-behind", "slow-apply", "proposals-pending"}},
+	{"operations/troubleshooting.md#a-minority-of-the-members-is-lost", []string{"member-silent"}},
+	{"operations/troubleshooting.md#no-member-answers", []string{
+		"no-endpoint-answers", "peer-port", "tls-expected", "plain-expected", "check-failed"}},
+	{"operations/troubleshooting.md#a-member-is-damaged-or-has-different-data", []string{
+		"hash-differs", "alarm-corrupt", "quarantined", "quarantine-mark", "file-damaged", "log-damaged",
+		"log-of-another", "table-damaged", "store-wrong", "incarnations-damaged"}},
+	{"operations/troubleshooting.md#a-member-has-writes-that-the-leader-lacks", []string{
+		"diverged", "diverged-mark"}},
+	{"operations/troubleshooting.md#files-were-deleted", []string{
+		"no-format-file", "store-without-log", "log-without-store", "directory-incomplete"}},
+	{"operations/troubleshooting.md#one-members-disk-is-full", []string{
+		"member-disk-full", "newcomer-disk-full", "directory-disk-full"}},
+	{"operations/troubleshooting.md#the-disk-is-full", []string{
+		"alarm-no-space", "reclaim-blocked", "disk-filling", "growing-prefix", "history-fills-disk",
+		"little-disk-space"}},
+	{"operations/troubleshooting.md#a-member-refuses-to-start", []string{
+		"cluster-mismatch", "directory-disowned", "start-refused", "data-nearby"}},
+	{"operations/alerts.md#etcdinsufficientmembers", []string{"no-quorum"}},
+	{"operations/alerts.md#etcdnoleader", []string{"no-leader"}},
+	{"operations/alerts.md#etcdhighnumberofleaderchanges", []string{
+		"leader-changes", "election-too-short", "terms-differ"}},
+	{"operations/alerts.md#etcdhighfsyncdurations", []string{"slow-sync"}},
+	{"operations/alerts.md#etcdmembercommunicationslow", []string{"slow-peer"}},
+	{"operations/alerts.md#etcddatabasequotalowspace", []string{"near-quota", "quota-filling"}},
+	{"operations/alerts.md#holdfastlinklost", []string{"link-cut", "peer-detour"}},
+	{"operations/alerts.md#holdfastmemberunhealthy", []string{"member-stalled"}},
+	{"operations/alerts.md#holdfasttwoclusters", []string{"foreign-peer"}},
+	{"operations/alerts.md#holdfastarchivetrial", []string{"archive-untrue"}},
+	{"operations/cluster.md#machines-get-new-addresses", []string{
+		"member-moved", "address-taken", "peer-url-outdated"}},
+	{"operations/cluster.md#grow-and-shrink", []string{
+		"even-voters", "learner-behind", "learner-ready", "removed-files"}},
+	{"operations/cluster.md#the-list", []string{
+		"peers-unreadable", "peers-differ", "member-unlisted", "peer-not-joined"}},
+	{"operations/sites.md#observers", []string{
+		"observer-silent", "observer-cut-off", "observer-stalled", "observer-behind", "observer-link-cut",
+		"observer-disk-space"}},
+	{"operations/sites.md#lose-the-main-site", []string{
+		"old-site-runs", "two-recoveries", "recovery-planned", "directory-replaced", "one-copy"}},
+	{"operations/install.md#three-machines", []string{
+		"advertised-localhost", "peer-localhost", "advertised-unreachable", "secret-readable"}},
+	{"operations/install.md#production-checklist", []string{"clocks-apart", "no-compaction"}},
+	{"operations/install.md#what-is-where", []string{
+		"no-directory", "not-a-directory", "directory-unreadable", "directory-in-use", "directory-open",
+		"wrong-owner", "two-stores", "foreign-file", "no-member-yet"}},
+	{"operations/security.md#add-users", []string{
+		"no-authentication", "root-without-password", "login-failed", "not-allowed"}},
+	{"operations/security.md#client-certificates", []string{
+		"certificate-asked", "certificate-refused", "client-certificate-ending"}},
+	{"operations/security.md#change-the-secret", []string{"secrets-differ", "secret-change-unfinished"}},
+	{"operations/security.md#your-own-certificate-authority", []string{
+		"certificate-ended", "certificate-not-begun", "certificate-names", "certificate-untrusted",
+		"certificate-invalid", "certificate-ending", "tls-files-unusable", "peer-certificate-usage"}},
+	{"operations/security.md#audit", []string{"audit-fails"}},
+	{"operations/encryption.md#where-the-key-comes-from", []string{
+		"no-recovery-key", "key-on-data-volume", "key-readable", "directory-key-needed"}},
+	{"operations/encryption.md#rotate-the-master-key", []string{"archive-old-key"}},
+	{"operations/encryption.md#encrypt-an-existing-cluster", []string{
+		"key-missing", "directory-not-encrypted", "plain-copy", "plain-archive-line"}},
+	{"operations/encryption.md#when-a-key-fails", []string{
+		"key-failing", "only-recovery-key", "archive-key-missing", "archive-keys-damaged"}},
+	{"operations/backup.md#when-the-archive-fails", []string{"archive-fails", "archive-lags", "archive-gap"}},
+	{"operations/backup.md#periodic-backups", []string{"backups-stopped"}},
+	{"operations/monitoring.md", []string{"no-metrics"}},
+	{"operations/monitoring.md#health-checks", []string{"not-ready"}},
+	{"operations/upgrade.md", []string{"versions-differ", "upgrade-unfinished"}},
+	{"operations/upgrade.md#go-back", []string{"newer-format"}},
+	{"migration.md#3-cut-over", []string{"fenced"}},
+	{"migration.md#while-the-cluster-follows", []string{"source-silent", "follow-broken", "follow-fails"}},
+	{"migration.md#in-etcds-directory", []string{"etcd-directory", "etcd-copy"}},
+	{"limits.md", []string{"oversized-value", "many-leases", "slow-watchers"}},
+	{"configuration.md#unsafe-feature", []string{"syncs-off"}},
+}
