@@ -82,6 +82,7 @@ const (
 	editing  = `{"on":true}`
 	writeAt  = "/console/v3/kv/txn"
 	rangeAt  = "/console/v3/kv/range"
+	manualAt = "/console/manual/"
 	switchAt = "/console/editing"
 )
 
@@ -152,6 +153,25 @@ func TestConsoleOff(t *testing.T) {
 	v := visit(t, m.ClientEndpoints()[0], nil)
 	v.wants(404, "", "GET", "/", "")
 	v.wants(404, "", "GET", "/console/session", "")
+	v.wants(404, "", "GET", manualAt, "")
+}
+
+// TestConsoleManual: the manual needs no login, and other sites may link to it. The other checks of the console apply.
+func TestConsoleManual(t *testing.T) {
+	t.Parallel()
+	at := membertest.StartOnDisk(t, settings()).ClientEndpoints()[0]
+	withUsers(t, at)
+	v := visit(t, at, nil)
+	linked := []string{"Sec-Fetch-Site", "cross-site"}
+	v.wants(200, "Holdfast manual", "GET", "/console/manual", "", linked...)
+	v.wants(200, "etcdNoLeader", "GET", manualAt+"finding/no-leader", "", linked...)
+	v.wants(200, "runbook_url", "GET", manualAt+"monitoring/alerts.yaml", "")
+	v.wants(404, "no such page", "GET", manualAt+"missing.html", "")
+	v.wants(404, "no such finding", "GET", manualAt+"finding/missing", "")
+	v.wants(405, "", "POST", manualAt, "{}")
+	v.wants(403, "own pages", "GET", manualAt+"../session", "", linked...)
+	v.wants(421, "--host-whitelist", "GET", manualAt, "", "Host", "other.example")
+	v.wants(403, "Without TLS", "GET", manualAt, "", "X-Forwarded-For", "192.0.2.1")
 }
 
 // TestConsoleUsers: with authentication, a browser is a user, who may what he may elsewhere.
@@ -305,7 +325,9 @@ func TestConsoleCertificates(t *testing.T) {
 	bare := visit(t, own.String(), w.ca.Client())
 	bare.wants(403, "import a client certificate", "GET", "/", "")
 	bare.wants(403, "import a client certificate", "GET", "/console/session", "")
+	bare.wants(403, "import a client certificate", "GET", manualAt, "")
 	shown := visit(t, own.String(), certified)
+	shown.wants(200, "Holdfast manual", "GET", manualAt, "")
 	shown.wants(200, `"mayEdit":true`, "GET", "/console/session", "")
 	shown.wants(200, "revision", "POST", rangeAt, readKey)
 	shown.wants(404, "", "POST", "/v3/kv/range", readKey)

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"net/netip"
 	"net/url"
+	"path"
 	"slices"
 	"strings"
 )
@@ -29,8 +30,8 @@ func (c *Console) checkRequest(r *http.Request) *httpError {
 			"Open the console under an address of the member, or name the host in --host-whitelist."}
 	}
 	safe := r.Method == http.MethodGet || r.Method == http.MethodHead
-	if safe && r.URL.Path == "/" {
-		return c.checkAccess(r) // links of other pages may lead to the first page
+	if safe && isLinkTarget(r.URL.Path) {
+		return c.checkAccess(r)
 	}
 	// CrossOriginProtection allows every GET. Other origins must not read either, nor open a
 	// WebSocket, which begins as a GET. So the request is checked as a POST.
@@ -43,6 +44,12 @@ func (c *Console) checkRequest(r *http.Request) *httpError {
 		return &httpError{http.StatusUnsupportedMediaType, "The console takes only requests whose content type is application/json."}
 	}
 	return c.checkAccess(r)
+}
+
+// isLinkTarget reports whether links on other sites, such as a pager's, may lead to a path. That is safe for the first
+// page and the manual, because they are fixed files without any of the cluster's data.
+func isLinkTarget(name string) bool {
+	return name == "/" || strings.HasPrefix(path.Clean(name)+"/", manualPath)
 }
 
 // checkAccess returns an error if this connection may not use the console, even with a password.

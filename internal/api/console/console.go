@@ -16,6 +16,8 @@
 //	C6  The requests of a session end with it. A page with live changes also ends when its user
 //	    may no longer read them.
 //	C7  A session that began without a quorum gets the overview and nothing else, and ends with the outage.
+//	C8  The manual needs no session and no quorum. A process renders it once, when it is first asked for,
+//	    and compresses each file once.
 //
 // Use:
 //
@@ -95,6 +97,8 @@ func New(c Config) *Console {
 	for path, f := range assets() {
 		n.mux.Handle("GET "+path, f)
 	}
+	n.mux.HandleFunc("GET "+manualPath+"{file...}", serveManual)
+	n.mux.HandleFunc("GET "+manualPath+"finding/{id}", redirectToSection)
 	n.mux.Handle("GET /console/session", endpoint(n.showSession))
 	n.mux.Handle("POST /console/session", endpoint(n.signIn))
 	n.mux.Handle("DELETE /console/session", endpoint(n.signOut))

@@ -26,15 +26,26 @@ type asset struct {
 	gzipped     func() []byte
 }
 
-// contentTypes are the content types by file extension. Other files are not served.
+func newAsset(contentType string, content []byte) *asset {
+	sum := sha256.Sum256(content)
+	return &asset{
+		contentType: contentType,
+		etag:        `"` + hex.EncodeToString(sum[:12]) + `"`,
+		content:     content,
+		gzipped:     sync.OnceValue(func() []byte { return gzipBytes(content) }),
+	}
+}
+
+// contentTypes are the content types by file extension.
 var contentTypes = map[string]string{
 	".html": "text/html; charset=utf-8",
 	".css":  "text/css; charset=utf-8",
 	".js":   "text/javascript; charset=utf-8",
+	".png":  "image/png",
 	".svg":  "image/svg+xml",
 }
 
-// assets returns the files by their paths.
+// assets returns the files by their paths. Those of an unknown type are not served.
 func assets() map[string]*asset {
 	found := map[string]*asset{}
 	entries, _ := fs.ReadDir(files, "files") // it is in the binary
@@ -44,9 +55,7 @@ func assets() map[string]*asset {
 		if err != nil || kind == "" {
 			continue
 		}
-		sum := sha256.Sum256(content)
-		f := &asset{contentType: kind, etag: `"` + hex.EncodeToString(sum[:12]) + `"`, content: content}
-		f.gzipped = sync.OnceValue(func() []byte { return gzipBytes(content) })
+		f := newAsset(kind, content)
 		if e.Name() == "index.html" {
 			found["/{$}"] = f
 		} else {

@@ -51,6 +51,7 @@ func TestOutage(t *testing.T) {
 	w.sees("secret/")
 	w.press("Cluster")
 	w.sees("The member m2 does not answer")
+	w.until("document.querySelector('.findings a[href$=member-silent]')")
 	w.press("Sign out")
 	servertest.WaitFor(t, "m1 to give up its leader", func() bool {
 		return strings.Contains(servertest.Page(t, servertest.Within(t), list[0].Endpoint()+"/metrics"), "\netcd_server_has_leader 0")
@@ -63,6 +64,8 @@ func TestOutage(t *testing.T) {
 	if links := value[string](w, "document.querySelector('nav').innerText.trim()"); links != "Overview" {
 		t.Errorf("the session is offered the pages %q", links)
 	}
+
+	w.linksToSection("[aria-label='What to do']", "etcdInsufficientMembers")
 
 	w.until("location.hash = '#/keys/'") // a link, which has to wait for the quorum
 

@@ -93,7 +93,7 @@ func TestEveryPage(t *testing.T) {
 // picture writes what the window shows into the documentation.
 func (w *window) picture(name string) {
 	w.t.Helper()
-	w.do(emulate(1200, 580, "light"))
+	w.do(emulate(1280, 580, "light"))
 	b, err := chromedp.Run(w.ctx, chromedp.CaptureScreenshot())
 	if err != nil {
 		w.t.Fatal(err)

@@ -81,6 +81,9 @@ func TestConsoleCommand(t *testing.T) {
 		put(t, client, "arrives", "now")
 		return value[bool](w, "document.body.innerText.includes('arrives')")
 	})
+	w.visit("http://" + link.Host + "/console/manual/finding/no-leader")
+	w.showsSection("etcdNoLeader")
+	w.usesManual()
 	wants(http.StatusForbidden, link.Host, link.RequestURI())
 
 	// With the browser's cookie, only the console's own pages get an answer, and only from the console.

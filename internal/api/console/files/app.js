@@ -80,7 +80,8 @@ function frame(s) {
         s.mayEdit ? toggle(s) : el('span', { class: 'dim', title: 'Start the member with --console=write to change data here.' }, 'Read-only'),
         s.user ? el('span', { class: 'user' }, s.user) : null,
         s.signed ? button('Sign out', leaving(api.signOut), { class: 'quiet' }) : null),
-    ])
+    ],
+    el('a', { class: 'manual', href: '/console/manual/', target: '_blank' }, 'Manual'))
   mark()
 }
 

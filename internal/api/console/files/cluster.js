@@ -3,7 +3,7 @@ import { button, dialog, el, empty, fill, problem, row, table } from './dom.js'
 import * as api from './api.js'
 import { ask, textField } from './form.js'
 import { lag, observe, withRole } from './health.js'
-import { advice } from './overview.js'
+import { advice, manualLink } from './overview.js'
 import { renew } from './repeat.js'
 import { count, lasting, shown, size } from './text.js'
 
@@ -31,7 +31,7 @@ function found({ findings, alarms }, look) {
   const groups = [...new Set(findings.map(f => f.severity + f.advice))].map(kind => findings.filter(f => f.severity + f.advice === kind))
   return [el('h2', {}, 'Problems'), el('ul', { class: 'findings' }, groups.map(group => el('li', { class: group[0].severity },
     group.map(f => el('p', {}, el('strong', {}, f.severity === 'error' ? 'Error: ' : 'Warning: '), shown(f.sentence))),
-    el('p', { class: 'dim' }, advice(group[0].advice))))), disarm]
+    el('p', { class: 'dim' }, advice(group[0].advice), ' ', manualLink(group[0].id))))), disarm]
 }
 
 function list(all, look) {

@@ -5,7 +5,7 @@ import { renew, repeat } from './repeat.js'
 import { count, lasting } from './text.js'
 
 /**
- * @typedef {{health: string, sentence: string, source: string, steps: {text: string, command?: string}[], next: string}} Verdict
+ * @typedef {{health: string, sentence: string, source: string, finding: string, steps: {text: string, command?: string}[], next: string}} Verdict
  * @typedef {{verdict: Verdict, members: object[], findings: object[], facts: {name: string, text: string}[]}} Summary see doctor.Summary
  * @typedef {{summary?: Summary, at?: number, error?: Error}} Health the last summary, when it came, and why there is no newer one
  */

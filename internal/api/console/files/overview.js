@@ -37,6 +37,12 @@ async function recentEvents() {
  */
 export const advice = text => text.split(/"((?:holdfast|chmod|chown) [^"]+)"/).map((part, i) => i % 2 ? el('code', {}, shown(part)) : shown(part))
 
+/**
+ * manualLink leads to the section of the manual about a finding. It opens a new tab, so that the advice stays in view.
+ * @param {string} id of the finding
+ */
+export const manualLink = id => el('a', { href: '/console/manual/finding/' + id, target: '_blank' }, 'More in the manual')
+
 /** @param {import('./health.js').Verdict} v */
 const verdict = v => el('section', { class: 'verdict', 'data-health': v.health, 'aria-label': 'Health' },
   el('h1', { class: 'health' }, words[v.health]), el('p', {}, shown(v.sentence)), el('p', { class: 'dim' }, shown(v.source)),
@@ -54,7 +60,8 @@ const silent = (error, at) => el('section', { class: 'verdict', 'data-health': '
 
 /** @param {import('./health.js').Verdict} v */
 const steps = v => v.health === 'healthy' || v.health === 'warning' ? null : el('section', { 'aria-label': 'What to do' },
-  el('h2', {}, 'What to do'), el('ol', { class: 'steps' }, v.steps.map(s => el('li', {}, advice(s.text)))))
+  el('h2', {}, 'What to do'), el('ol', { class: 'steps' }, v.steps.map(s => el('li', {}, advice(s.text)))),
+  el('p', {}, manualLink(v.finding)))
 
 /** @param {import('./health.js').Summary} s */
 function members(s) {
@@ -84,5 +91,5 @@ function others(s) {
   return rest.length ? el('section', { 'aria-label': 'Findings' }, el('h2', {}, s.verdict.health === 'warning' ? 'Warnings' : 'Other findings'),
     el('ul', { class: 'findings' }, kinds.map(([f, ...same]) => el('li', { class: f.severity },
       el('p', {}, shown(f.sentence), same.length ? el('span', { class: 'dim' }, ' (' + plural(same.length, 'more case') + ')') : null),
-      el('p', { class: 'dim' }, advice(f.advice)))))) : null
+      el('p', { class: 'dim' }, advice(f.advice), ' ', manualLink(f.id)))))) : null
 }
