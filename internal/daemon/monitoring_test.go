@@ -23,6 +23,11 @@ func manualPage(t *testing.T, name string) string {
 	return string(text)
 }
 
+// runbookPage is Prometheus's template for the address of alerts.md. Without the operator's base URL, it gives the path
+// that release 0.5.0 had.
+const runbookPage = `{{ with query "holdfast:manual" }}{{ first . | label "url" }}/operations/alerts.html` +
+	`{{ else }}docs/operations/alerts.md{{ end }}`
+
 // monitoringExpressions returns the expressions of the alert rules and the dashboard.
 func monitoringExpressions(t *testing.T) (expressions []string) {
 	t.Helper()
@@ -45,7 +50,7 @@ func monitoringExpressions(t *testing.T) (expressions []string) {
 	for _, g := range rules.Groups {
 		for _, r := range g.Rules {
 			expressions = append(expressions, r.Expr)
-			link := "docs/operations/alerts.md#" + strings.ToLower(r.Alert)
+			link := runbookPage + "#" + strings.ToLower(r.Alert)
 			if r.Annotations["runbook_url"] != link || !strings.Contains(advice, "\n## "+r.Alert+"\n") {
 				t.Errorf("the alert %s needs the runbook_url %s, and a section there", r.Alert, link)
 			}
