@@ -16,7 +16,7 @@ build: ## the binary, in bin/
 serve: build ## a single member in ./default.holdfast
 	bin/holdfast serve
 
-release: ## in dist/: binaries for Linux, macOS and Windows, Linux packages, the files of two images, checksums
+release: ## in dist/: binaries for Linux, macOS and Windows, Linux packages, the files of two images, the manual, licences, checksums
 	@scripts/release.sh
 
 help: ## this list

@@ -1,13 +1,14 @@
 #!/usr/bin/env bash
 # Builds a release in dist/, for linux on amd64 and arm64: static binaries, .deb and .rpm packages,
-# the files of two container images, and their checksums. It also builds binaries for macOS and Windows.
+# the files of two container images, the manual as a static site, the licences of all linked code,
+# and their checksums. It also builds binaries for macOS and Windows.
 # The same commit gives the same files.
 #
 #   scripts/release.sh                       everything
 #   scripts/release.sh build <file>          one binary, for GOOS and GOARCH
 #   scripts/release.sh image <dir>           the files of an image, with that binary
 #   scripts/release.sh tag                   prints the tag of the image that stands in for etcd's
-#   scripts/release.sh packages <dir> <file> packages and image of a binary that runs on this machine
+#   scripts/release.sh packages <dir> <file> packages, image and documents of a binary that runs on this machine
 #
 # VERSION sets the version. The default is the source's version. Between releases that ends in -dev, and
 # gets the time and hash of the commit, so that later builds sort higher: 0.3.1-dev.20261228150738+5eba04dd.
@@ -31,7 +32,13 @@ build() { # arguments: file. Profile-guided optimization (-pgo) brings no gain.
 	CGO_ENABLED=0 go build -trimpath -ldflags "-s -w -X holdfast/internal/api/server.Version=$version" -o "$1" ./cmd/holdfast
 }
 
-image() { # arguments: directory, binary. It also has the program names of etcd's image, at the same paths.
+licenses() { # arguments: file, platforms such as linux/amd64. It fails if a linked module has no licence.
+	GOOS='' GOARCH='' go run -C packaging ./licenses ../cmd/holdfast "${@:2}" >"$1"
+}
+
+image() { # arguments: directory, binary, licences. It also has the program names of etcd's image, at the same paths.
+	mkdir -p "$1/root/usr/share/doc/holdfast"
+	cp "$3" "$1/root/usr/share/doc/holdfast/copyright"
 	mkdir -p "$1/root/usr/bin" "$1/root/usr/local/bin" "$1/member/data"
 	chmod 0700 "$1/member/data"
 	mkdir -p "$1/root/tmp" # compressed snapshots are unpacked there
@@ -56,7 +63,9 @@ dockerfile() { # arguments: directory. The images of packaging/Dockerfile, with 
 	sed -n '/^FROM scratch/,$ { s|--from=build ||; s| /out/| $TARGETARCH/|; p }' packaging/Dockerfile >"$1/Dockerfile"
 }
 
-texts() { # arguments: directory, binary for this machine. Manual pages, and shell completion for each name.
+texts() { # arguments: directory, binary for this machine. The manual, man pages, and shell completion for each name.
+	"$2" man --html --dir "$1/holdfast-manual"
+	find "$1/holdfast-manual" -exec touch -d "@$SOURCE_DATE_EPOCH" {} + # nfpm keeps the times of a tree's files
 	"$2" man --dir "$1/man"
 	gzip -9n "$1"/man/*
 	for shell in bash zsh fish; do
@@ -64,6 +73,12 @@ texts() { # arguments: directory, binary for this machine. Manual pages, and she
 			(exec -a "$name" "$2" completion "$shell") >"$1/$name.$shell"
 		done
 	done
+}
+
+documents() { # arguments: directory, texts. The downloads that go with the bare binaries.
+	cp "$2/licenses" "$1/holdfast-licenses.txt"
+	tar -C "$2" --sort=name --owner=0 --group=0 --numeric-owner -cf - holdfast-manual |
+		gzip -9n >"$1/holdfast-manual.tar.gz"
 }
 
 package() { # arguments: directory, nfpm configuration, texts, architecture, binary.
@@ -89,7 +104,8 @@ build)
 	;;
 image)
 	build "$work/holdfast"
-	image "$2" "$work/holdfast"
+	licenses "$work/licenses" "$(go env GOOS)/$(go env GOARCH)"
+	image "$2" "$work/holdfast" "$work/licenses"
 	exit
 	;;
 tag)
@@ -98,15 +114,18 @@ tag)
 	;;
 packages)
 	file=$(realpath "$3") dir=$(realpath "$2") arch=$(go env GOHOSTARCH)
+	licenses "$work/licenses" "linux/$arch"
 	texts "$work" "$file"
+	documents "$dir" "$work"
 	package "$dir" holdfast "$work" "$arch" "$file"
-	image "$dir/image/$arch" "$file"
+	image "$dir/image/$arch" "$file" "$work/licenses"
 	dockerfile "$dir/image"
 	package "$dir" holdfast-etcd "$work" all ""
 	exit
 	;;
 esac
 
+licenses "$work/licenses" {linux,darwin}/{amd64,arm64} windows/amd64
 mkdir -p dist
 rm -rf dist/holdfast* dist/image dist/SHA256SUMS
 for arch in amd64 arm64; do
@@ -117,9 +136,10 @@ GOOS=windows GOARCH=amd64 build dist/holdfast-windows-amd64.exe
 here=dist/holdfast-linux-$(go env GOHOSTARCH)
 check "$here"
 texts "$work" "$here"
+documents dist "$work"
 for arch in amd64 arm64; do
 	package "$PWD/dist" holdfast "$work" $arch "$PWD/dist/holdfast-linux-$arch"
-	image "dist/image/$arch" "dist/holdfast-linux-$arch"
+	image "dist/image/$arch" "dist/holdfast-linux-$arch" "$work/licenses"
 done
 package "$PWD/dist" holdfast-etcd "$work" all ""
 dockerfile dist/image
