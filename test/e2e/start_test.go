@@ -296,6 +296,8 @@ func TestRefusals(t *testing.T) {
 	mustPrint(t, run(t, "inspect", "wal", "--data-dir", s.DataDir()), 0, "The log is whole.")
 	mustPrint(t, run(t, "inspect", "store", "--data-dir", s.DataDir()), 0, "revision")
 	mustPrint(t, run(t, "inspect", "store", "--check", "--data-dir", s.DataDir()), 0, "The store is whole.")
+	records := run(t, "inspect", "store", "--records", "--data-dir", s.DataDir()).Stdout
+	mustPrint(t, run(t, "inspect", "store", "--check", "--records", "--data-dir", s.DataDir()), 0, records)
 }
 
 // TestOldLog checks that an older copy of the log next to a newer store is refused (I6), and that

@@ -220,7 +220,9 @@ func storeCommand(m *stoppedMember) *cobra.Command {
 			fs := d.Encrypting(vfs.Default)
 			if check {
 				result["damaged"] = false
-				return checkStore(cmd, out, fs, d.StoreDir())
+				if err := checkStore(cmd, out, fs, d.StoreDir()); err != nil || !records {
+					return err
+				}
 			}
 			if output.WantsJSON(cmd) {
 				return summarizeStore(fs, d.StoreDir(), result)
