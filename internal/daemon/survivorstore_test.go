@@ -97,6 +97,14 @@ func TestLostFileCancelsPlan(t *testing.T) {
 	})
 }
 
+func TestAdviceForADamagedPlan(t *testing.T) {
+	membertest.Virtual(t, func(t *testing.T) {
+		c := planWithBlobs(t)
+		c.flipBit(filepath.Join(c.survivor.Config.DataDir, "RECOVERING"))
+		wantRefusal(t, c.survivor.Try(), "holdfast recover --cancel")
+	})
+}
+
 func TestLargeStoreDoesNotDelayRecovery(t *testing.T) {
 	membertest.Virtual(t, func(t *testing.T) {
 		c := planWithBlobs(t)

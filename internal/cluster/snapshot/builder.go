@@ -113,7 +113,8 @@ func (b *Builder) head(h Header) error {
 	}
 	if usage, err := directory.Usage(b.fs, b.dir); err == nil && (usage.AvailBytes+reclaimable < b.options.Reserve || usage.AvailBytes+reclaimable-b.options.Reserve < h.Bytes) {
 		return fmt.Errorf("%w: it takes about %d bytes and %d have to stay free, but only %d are; make room at %s, or move the "+
-			"data directory to a larger disk", ErrNoRoom, h.Bytes, b.options.Reserve, usage.AvailBytes+reclaimable, b.dir)
+			"data directory to a larger disk", ErrNoRoom, h.Bytes, b.options.Reserve, usage.AvailBytes+reclaimable,
+			b.fs.PathDir(b.dir))
 	}
 	// Finished tables survive a power cut, so the names of their directories must be durable too.
 	for _, dir := range []string{b.dir, b.fs.PathJoin(b.dir, incoming)} {
@@ -141,7 +142,7 @@ const checkBytes = 1 << 20
 func (b *Builder) checkSpace() error {
 	if usage, err := directory.Usage(b.fs, b.dir); err == nil && usage.AvailBytes < b.options.Reserve/2 {
 		return fmt.Errorf("%w: only %d bytes are still free; make room at %s, or move the data directory to a larger disk",
-			ErrNoRoom, usage.AvailBytes, b.dir)
+			ErrNoRoom, usage.AvailBytes, b.fs.PathDir(b.dir))
 	}
 	return nil
 }

@@ -1,6 +1,10 @@
 package datadir
 
-import "holdfast/internal/lib/ident"
+import (
+	"errors"
+
+	"holdfast/internal/lib/ident"
+)
 
 // Marks has the contents of the optional files that affect the start of a member.
 type Marks struct {
@@ -45,6 +49,11 @@ func (d *Dir) Marks() (m Marks, err error) {
 		return Marks{}, err
 	}
 	if m.Recovery, err = d.RecoveryPlan(); err != nil {
+		// Without a lineage no recovery has begun, so the data is as it was before the plan.
+		if damage, ok := errors.AsType[*Corruption](err); ok && m.Lineage.Last() == 0 {
+			err = newOpenError(ErrCorrupt, "%s is damaged at offset %d: %s. It has only the plan of a recovery: "+
+				"run \"holdfast recover --cancel\", and then plan again.", damage.File, damage.Offset, damage.What)
+		}
 		return Marks{}, err
 	}
 	m.NewCluster, err = d.NewCluster()
