@@ -101,10 +101,9 @@ func TestTree(t *testing.T) {
 	w.within(10*time.Minute, fmt.Sprintf("document.querySelector('.below .number').innerText.replaceAll(',', '') === '%d'", n+1))
 	took("the exact number of keys")
 
-	w.types("#prefix", "/config/li")
+	w.types("#prefix", "/config/li"+kb.Enter) // into the tree, before it has the rows for this prefix
 	w.sees("limits")
 	w.until("!document.body.innerText.includes('00000199')")
-	w.do(chromedp.KeyEvent(kb.Enter)) // into the tree
 	w.until("document.activeElement.getAttribute('role') === 'row'")
 	w.do(chromedp.KeyEvent(kb.Enter))
 	w.sees("12345678901234567890") // which JavaScript would round

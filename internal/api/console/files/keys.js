@@ -58,24 +58,33 @@ class KeysPage {
       changed: () => this.keep(),
     })
     let timer = 0
+    let loading = Promise.resolve()
+    const applyFields = () => {
+      clearTimeout(timer)
+      timer = 0
+      if (!this.element.isConnected) return
+      state.delimiter = bytesOf(delimiter.value)
+      state.scroll = 0
+      this.root = bytesOf(this.prefix.value)
+      this.text = this.part.value
+      record('#/keys/' + this.address(), 'typing')
+      this.keep()
+      loading = this.reload()
+    }
     for (const field of [this.prefix, this.part, delimiter]) {
       field.addEventListener('input', () => {
         clearTimeout(timer)
-        timer = setTimeout(() => {
-          if (!this.element.isConnected) return
-          state.delimiter = bytesOf(delimiter.value)
-          state.scroll = 0
-          this.root = bytesOf(this.prefix.value)
-          this.text = this.part.value
-          record('#/keys/' + this.address(), 'typing')
-          this.keep()
-          this.reload()
-        }, delay)
+        timer = setTimeout(applyFields, delay)
       })
-      field.addEventListener('keydown', event => {
+      field.addEventListener('keydown', async event => {
         if (event.key !== 'Enter' && event.key !== 'ArrowDown') return
         event.preventDefault()
-        this.tree.enter()
+        // The rows for what was typed come first, because a row loses the focus when it is replaced.
+        if (timer) applyFields()
+        const typed = field.value
+        const hasMatches = this.text && this.tree.rows().length // a search may run for long, and only adds rows
+        if (!hasMatches) await loading
+        if (document.activeElement === field && field.value === typed) this.tree.enter()
       })
     }
     const actions = el('span', { class: 'actions' })
