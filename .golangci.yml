@@ -72,6 +72,9 @@ linters:
         path: _test\.go$|^(bench|cmd|test|internal/cli|internal/testkit)/
       - text: crash the race detector
         path: ^(bench|holdfasttest|internal/testkit/virtualtime)/
+      # Stored values and archives have S2's format, which members of earlier releases must be able to read.
+      - text: S2 is superseded
+        linters: [staticcheck]
       # A comment need not begin with the name, and the comment of a type covers its constants.
       - text: "exported: (comment on|exported const)"
         linters: [revive]

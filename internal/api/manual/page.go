@@ -31,7 +31,7 @@ type section struct {
 }
 
 func parse(source []byte) ast.Node {
-	return parser.New(parser.WithExtensions(extension.TableParser)).Parse(source)
+	return parser.New(parser.WithExtensions(extension.NewTableParser())).Parse(source)
 }
 
 func (s sources) renderPage(file string) (*page, error) {
@@ -45,7 +45,8 @@ func (s sources) renderPage(file string) (*page, error) {
 	s.rewriteLinks(file, document)
 
 	var body strings.Builder
-	if err := html.New(html.WithExtensions(extension.TableHTMLRenderer)).Render(&body, source, document); err != nil {
+	renderer := html.New(html.WithExtensions(extension.NewTableHTMLRenderer()))
+	if err := renderer.Render(&body, source, document); err != nil {
 		return nil, err
 	}
 	p.Body = template.HTML(body.String()) // the renderer escapes all text, and omits raw HTML
