@@ -36,6 +36,7 @@ var works = map[string]work{
 
 	"busy":     {prepare: besideWriters(64, 1000), unpaced: true},
 	"import":   {prepare: besideWriters(4, 100_000), unpaced: true},
+	"overload": {prepare: besideWriters(100, 100_000), unpaced: true},
 	"snapshot": {prepare: besideChore("snapshot", saveSnapshot)},
 	"defrag":   {prepare: besideChore("defrag", defragment)},
 	"reboot":   {prepare: reboot},
@@ -71,7 +72,8 @@ var usualPairs = []string{
 	"registry@small-volume", "registry@zones",
 	"locks@uneven-storage", "locks@stalling-storage", "locks@regions",
 	"sequential@good-volume", "sequential@hard-disk",
-	"idle@zones", "readers@regions", "snapshot@small-volume", "import@sd-card+used", "reboot@hard-disk",
+	"idle@zones", "readers@regions",
+	"snapshot@small-volume", "import@sd-card+used", "overload@sd-card+used", "reboot@hard-disk",
 	"observers@good-volume", "faulty-observers@good-volume", "site-loss@regions",
 }
 

@@ -133,7 +133,7 @@ func (w *writer) write(appends []*replica.Append) error {
 		for count < len(appends) && appends[count].Snapshot == nil {
 			count++
 		}
-		n.Writers.BeginLogWrite()
+		n.Writers.BeginLogWrite(dataBytes(appends[:count]))
 		synced, err := n.Replica.WriteLog(appends[:count], n.now)
 		n.Writers.EndLogWrite()
 		w.written.Add(uint64(count))
@@ -151,6 +151,16 @@ func (w *writer) write(appends []*replica.Append) error {
 		appends = appends[count:]
 	}
 	return nil
+}
+
+// dataBytes returns the size of the entries' data.
+func dataBytes(appends []*replica.Append) (bytes int64) {
+	for _, a := range appends {
+		for _, e := range a.Entries {
+			bytes += int64(len(e.GetData()))
+		}
+	}
+	return bytes
 }
 
 // spareTime is how long after the last new segment the log counts as busy.

@@ -31,6 +31,7 @@ type Writers struct {
 	served   atomic.Int64 // when the last write was done, since started; 0 before the first
 
 	logWrite atomic.Pointer[chan struct{}] // closed when the present write of the log ends; nil between writes
+	logBytes atomic.Int64                  // the size of that write; 0 between writes
 }
 
 // New returns a Writers for one member.
@@ -43,10 +44,24 @@ func (w *Writers) Begin() { w.inFlight.Add(1) }
 func (w *Writers) End() { w.inFlight.Add(-1) }
 
 // BeginLogWrite is called before the log uses the disk, by one goroutine.
-func (w *Writers) BeginLogWrite() { w.logWrite.Store(new(make(chan struct{}))) }
+func (w *Writers) BeginLogWrite(bytes int64) {
+	w.logBytes.Store(bytes)
+	w.logWrite.Store(new(make(chan struct{})))
+}
 
 // EndLogWrite is called when the log has left the disk.
-func (w *Writers) EndLogWrite() { close(*w.logWrite.Swap(nil)) }
+func (w *Writers) EndLogWrite() {
+	w.logBytes.Store(0)
+	close(*w.logWrite.Swap(nil))
+}
+
+// LogWriteBytes returns the size of the present write of the log, or 0.
+func (w *Writers) LogWriteBytes() int64 {
+	if w == nil {
+		return 0
+	}
+	return w.logBytes.Load()
+}
 
 // AwaitLogWrite waits until the present write of the log has ended, if there is one, but not longer than limit.
 func (w *Writers) AwaitLogWrite(limit time.Duration) {

@@ -10,6 +10,7 @@
 //	Q3  The kernel reports a failed write-back only once. So every later write, sync and Close of the file returns it.
 //	Q4  A write-back makes nothing durable, and replaces no sync.
 //	Q5  Pieces and writes of the log take turns, so a write of the log waits for one piece at most.
+//	Q6  Despite Q2, a piece is as large as the log's write beside it, and larger while the store is behind.
 //
 // It works on the local file systems of Linux. Elsewhere, files behave as they do without it.
 //
@@ -33,6 +34,9 @@ const (
 	busyTime   = 2 * time.Millisecond  // while clients wait for writes
 	quietTime  = 20 * time.Millisecond // while none does
 	urgentTime = 40 * time.Millisecond // in addition, at the highest urgency
+
+	// urgentFactor is how many more bytes than the log's a piece has at the highest urgency, for each of those.
+	urgentFactor = 3
 
 	// maxLogWait is how long a piece waits for the log, whose disk may be stalled.
 	maxLogWait = 100 * time.Millisecond
@@ -103,10 +107,23 @@ func (q *Queue) pieceTime() time.Duration {
 	if q.writers.Waiting() {
 		usual = busyTime
 	}
+	return usual + time.Duration(q.behind()*float64(urgentTime))
+}
+
+// behind returns what Hurry has said, while that counts.
+func (q *Queue) behind() float64 {
 	if u := q.urgency.Load(); u != nil && time.Since(u.since) < urgencyLife {
-		return usual + time.Duration(u.share*float64(urgentTime))
+		return u.share
 	}
-	return usual
+	return 0
+}
+
+// leastPiece returns the size with which pieces keep up with the log (Q6). The store writes each byte of the log at
+// least once more. With smaller pieces its memtables would pile up on a saturated disk, and then stop all writes.
+// Times cannot ensure that, because a piece that queues behind a long write of the log makes the disk look slow.
+func (q *Queue) leastPiece() int64 {
+	least := min(int64(float64(q.writers.LogWriteBytes())*(1+urgentFactor*q.behind())), maxPiece)
+	return least - least%minPiece
 }
 
 // diskOf returns the disk of a file, or nil if the file cannot be written back in pieces.

@@ -28,10 +28,14 @@ func (s *stream) grow(size int64) error {
 	if !s.probed && s.size-s.sent >= minPiece {
 		s.disk, s.probed = s.queue.diskOf(s.fd), true
 	}
-	for s.disk != nil && s.size-s.sent >= s.disk.piece() && s.err() == nil {
+	for s.disk != nil && s.err() == nil {
+		least := s.queue.leastPiece()
+		if s.size-s.sent < max(s.disk.piece(), least) {
+			break
+		}
 		s.disk.turn <- struct{}{}
 		// The size of pieces may have changed during the wait.
-		offset, length := s.sent, min(s.disk.piece(), (s.size-s.sent)/minPiece*minPiece)
+		offset, length := s.sent, min(max(s.disk.piece(), least), (s.size-s.sent)/minPiece*minPiece)
 		s.sent += length
 		s.inFlight.Go(func() {
 			if err := s.queue.send(s.disk, s.fd, offset, length); err != nil {

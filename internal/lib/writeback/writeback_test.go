@@ -146,7 +146,7 @@ func TestTurnsWithTheLog(t *testing.T) {
 		d, writers := &modelDisk{perByte: 10}, throttle.New()
 		s := &stream{queue: d.queue(writers)}
 		writers.Begin()
-		writers.BeginLogWrite()
+		writers.BeginLogWrite(0)
 		done := make(chan error)
 		go func() { done <- errors.Join(s.grow(64<<20), s.wait()) }()
 		var piece int64
@@ -158,13 +158,31 @@ func TestTurnsWithTheLog(t *testing.T) {
 			d.mu.Unlock()
 			piece = s.queue.diskOf(0).piece()
 			writers.EndLogWrite()
-			writers.BeginLogWrite()
+			writers.BeginLogWrite(0)
 		}
 		if took := time.Duration(piece) * d.perByte; took < logTime || took > logTime+busyTime {
 			t.Errorf("a piece takes %v", took)
 		}
 		check(t, <-done)
 	})
+}
+
+// However slow the disk looks, pieces keep up with a log that writes much at a time (Q6).
+func TestPiecesKeepUpWithTheLog(t *testing.T) {
+	const logBytes = 1 << 20
+	for urgency, want := range map[float64]int64{0: logBytes, 1: 4 * logBytes} {
+		virtualtime.Test(t, func(t *testing.T) {
+			d, writers := &modelDisk{perByte: 200}, throttle.New()
+			s := &stream{queue: d.queue(writers)}
+			s.queue.Hurry(urgency)
+			writers.Begin()
+			writers.BeginLogWrite(logBytes)
+			check(t, errors.Join(s.grow(2*want), s.wait()))
+			if len(d.pieces) != 2 {
+				t.Errorf("at the urgency %v, the pieces are %v", urgency, d.pieces)
+			}
+		})
+	}
 }
 
 // The error of a piece that is still in flight reaches the sync, and all later calls (Q3).
