@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"holdfast/internal/lib/directory"
+	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/throttle"
 )
 
@@ -20,6 +21,8 @@ const (
 	preloadMemoryShare = 4       // the files may take a quarter of the member's memory
 	maxPreloadBytes    = 8 << 30 // also if the memory is unknown
 	preloadStep        = 1 << 20
+
+	replayCheckInterval = 50 * time.Millisecond
 )
 
 // preloadShare leaves half of the disk's time to clients that write.
@@ -68,5 +71,23 @@ func (m *Member) startPreload(ctx context.Context) {
 		return
 	}
 	dir, limit := m.dir.StoreDir(), min(m.config.MemoryShare(preloadMemoryShare), maxPreloadBytes)
-	m.fileTasks.Go(func() { preload(ctx, m.o.FS, dir, limit, m.debt.writers.Work(preloadShare)) })
+	committed := ident.Index(m.log.HardState().GetCommit())
+	m.fileTasks.Go(func() {
+		m.awaitReplay(ctx, committed)
+		preload(ctx, m.o.FS, dir, limit, m.debt.writers.Work(preloadShare))
+	})
+}
+
+// awaitReplay returns when the member has applied its log up to committed, or serves without that. After a crash,
+// clients wait for that replay, so it gets the whole disk. The wait for a leader that follows leaves the disk idle.
+func (m *Member) awaitReplay(ctx context.Context, committed ident.Index) {
+	for m.node.Status().Applied < committed {
+		select {
+		case <-ctx.Done():
+			return
+		case <-m.node.Ready():
+			return
+		case <-time.After(replayCheckInterval):
+		}
+	}
 }
