@@ -24,6 +24,9 @@ func checkAll(f *facts) *findingList {
 			continue
 		}
 		f.checkConnection(r, m)
+		if len(f.responding()) == 0 { // a member that cannot serve refuses logins, but its metrics say why
+			f.checkFault(r, m)
+		}
 	}
 	f.checkQuorum(r)
 	members := withoutDiverged(f.responding())
@@ -73,7 +76,7 @@ func (f *facts) checkQuorum(r *findingList) {
 	given, silent := []string{}, 0
 	for _, m := range f.endpoints {
 		given = append(given, m.endpoint)
-		if m.unreachable() {
+		if m.unreachable() && !m.cannotServe() {
 			silent++
 		}
 	}

@@ -93,16 +93,28 @@ func (f *facts) restoredSide(members []*endpointState) (names []string) {
 	return slices.Sorted(slices.Values(names))
 }
 
+// cannotServe reports whether the member's metrics show a fault of its own, as opposed to one of its links.
+func (m *endpointState) cannotServe() bool {
+	fault := m.fault()
+	return fault != health.None && !fault.OfLinks()
+}
+
+// checkFault reports a member that cannot serve. It needs only the member's metrics.
+func (f *facts) checkFault(r *findingList, m *endpointState) {
+	if fault := m.fault(); fault == health.DiskFull {
+		free := int64(m.metrics.value("holdfast_disk_free_bytes"))
+		r.add("member-disk-full", "name", f.nameAt(m), "free", shell.Size(free))
+	} else if m.cannotServe() {
+		r.add("member-stalled", "name", f.nameAt(m), "reason", health.State{Fault: fault}.Reason())
+	}
+}
+
 // checkHealth reports members that have stalled, and cut links between members that run. A link counts only if both
 // ends say so, because one end alone may not have noticed yet that the other has started.
 func (f *facts) checkHealth(r *findingList, members []*endpointState) {
 	cut := map[*endpointState][]*endpointState{}
 	for _, m := range members {
-		if fault := m.fault(); fault == health.DiskFull {
-			r.add("member-disk-full", "name", f.nameAt(m), "free", shell.Size(int64(m.metrics.value("holdfast_disk_free_bytes"))))
-		} else if fault != health.None && !fault.OfLinks() {
-			r.add("member-stalled", "name", f.nameAt(m), "reason", health.State{Fault: fault}.Reason())
-		}
+		f.checkFault(r, m)
 		for _, other := range members {
 			if m.newPeerURLs() != "" || other.newPeerURLs() != "" {
 				continue // checkMoved names the cause

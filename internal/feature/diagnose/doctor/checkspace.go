@@ -7,6 +7,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"holdfast/internal/cluster/health"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/forecast"
 	"holdfast/internal/lib/shell"
@@ -20,6 +21,12 @@ func (m *endpointState) timeLeft(limit string) (time.Duration, bool) {
 
 func (m *endpointState) hasNoSpaceAlarm() bool {
 	return slices.ContainsFunc(m.alarms, func(a *pb.AlarmMember) bool { return a.Alarm == pb.AlarmType_NOSPACE })
+}
+
+// diskIsFull reports whether the member's disk has no room for writes. An idle member has no fault yet.
+func (m *endpointState) diskIsFull() bool {
+	free, known := m.metrics.get("holdfast_disk_free_bytes")
+	return m.fault() == health.DiskFull || known && free < m.metrics.value("holdfast_setting", "name", "min-free-bytes")
 }
 
 const adviceRoomToReclaim = "Free {room} on the member's disk, or enlarge it. " +

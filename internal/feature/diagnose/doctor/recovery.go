@@ -16,7 +16,9 @@ import (
 const (
 	adviceNobodyAnswers = "Check that --endpoints lists all members, and that no firewall blocks them. " +
 		"Start stopped members with their data directories, then check again: \"holdfast status\".\n" +
-		"If a member does not start, read its log and check its files: \"holdfast doctor --data-dir=DIRECTORY\".\n" +
+		"If a member does not start, read its log and check its files: \"holdfast doctor --data-dir=DIRECTORY\". " +
+		"One that waits to rejoin after a recovery still has its old data, in place or in removed/. " +
+		"Only if all recovered members are gone for good, put that back and remove its file REPLACED.\n" +
 		"Only if no member's data survives, restore the archive or the last backup: \"holdfast restore SOURCE --data-dir=new.holdfast\"."
 
 	// A survivor cannot tell dead members from a partition, so the steps that rule out a partition come first.
@@ -151,6 +153,9 @@ func (f *facts) addNoQuorum(r *findingList, id string, pairs ...string) {
 	best, highest := f.survivor(), "List them all in --endpoints."
 	if best != nil {
 		highest = fmt.Sprintf("Of those that answer now, %s has the highest: %d.", f.nameAt(best), f.logEnd(best)[1])
+		if best.diskIsFull() {
+			highest += " Its disk is full: free space there first."
+		}
 	}
 	instead := adviceForceInstead
 	if f.canRecover(best) {
@@ -200,13 +205,20 @@ func (f *facts) quarantineBlocksElection() bool {
 }
 
 // survivor returns the sound member with the most complete log among those that answer, or nil.
+// Among equal logs it prefers a disk with room.
 func (f *facts) survivor() *endpointState {
 	members := slices.DeleteFunc(f.responding(), (*endpointState).quarantined)
 	if len(members) == 0 {
 		return nil
 	}
+	room := func(m *endpointState) int {
+		if m.diskIsFull() {
+			return 0
+		}
+		return 1
+	}
 	return slices.MaxFunc(members, func(a, b *endpointState) int {
-		return cmp.Or(slices.Compare(f.logEnd(a), f.logEnd(b)), cmp.Compare(f.nameAt(b), f.nameAt(a)))
+		return cmp.Or(slices.Compare(f.logEnd(a), f.logEnd(b)), room(a)-room(b), cmp.Compare(f.nameAt(b), f.nameAt(a)))
 	})
 }
 

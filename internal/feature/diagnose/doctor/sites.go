@@ -155,7 +155,7 @@ func (f *facts) checkObservers(r *findingList, members []*endpointState) {
 		name, fault, lag := f.nameAt(m), m.fault(), m.observerLag()
 		behind := int64(highestApplied(members) - m.status.RaftAppliedIndex)
 		switch {
-		case fault != health.None && !fault.OfLinks():
+		case m.cannotServe():
 			r.add("observer-stalled", "name", name, "reason", health.State{Fault: fault}.Reason())
 		case !f.hasQuorum(): // the fault is the cluster's
 		case m.status.Leader == 0:

@@ -231,3 +231,22 @@ func TestTwoHistories(t *testing.T) {
 		t.Errorf("a recovered member that finds another cluster: %s", steps)
 	}
 }
+
+// A full disk decides between equal logs, but never outweighs a newer one.
+func TestSurvivorWithFullDisk(t *testing.T) {
+	t.Parallel()
+	for index, want := range map[uint64]string{
+		20: "m4 has the highest: 20.",
+		21: "m1 has the highest: 21. Its disk is full",
+	} {
+		s := newSites()
+		s.lose(1, 2)
+		s.loseLeader(0)
+		s.loseLeader(3)
+		s.Members[0].Details.LastIndex, s.Members[3].Details.LastIndex = index, 20
+		s.report(0, "holdfast_disk_free_bytes 100", `holdfast_setting{name="min-free-bytes"} 1000`)
+		if steps := fmt.Sprint(Summarize(s.OverviewResponse, nil).Verdict.Steps); !strings.Contains(steps, want) {
+			t.Errorf("the steps lack %q: %s", want, steps)
+		}
+	}
+}

@@ -318,7 +318,7 @@ func (f *facts) describeBackup(b Backups) string {
 }
 
 func (f *facts) describeArchive(b Backups) string {
-	text := "empty so far"
+	text := "empty so far, or not read yet"
 	switch {
 	case !b.Archive && f.overview == nil:
 		return "none reported"

@@ -53,6 +53,9 @@ var urgent = []string{"no-endpoint-answers", "foreign-peer", "cluster-mismatch",
 // splitByRecovery lists the findings that say that two histories run. They explain most others.
 var splitByRecovery = []string{"old-site-runs", "two-recoveries"}
 
+// shownByMetrics lists the findings that tell the state of a member although it has refused its status.
+var shownByMetrics = []string{"quarantined", "diverged", "member-disk-full", "member-stalled"}
+
 // judge condenses the sorted findings into the verdict: the cluster's health, one sentence, and the steps for the finding to act
 // on first. That is the first one that occurs in a list of priorities, which depends on whether there is a leader and whether any
 // member answers; otherwise the most severe.
@@ -89,7 +92,7 @@ func (f *facts) judge(r *findingList) Verdict {
 	switch {
 	case leaderless || f.writesStall() || f.sourceLost():
 		v.Health = Unavailable
-	case len(f.responding()) == 0 && first.ID != "quarantined" && first.ID != "diverged":
+	case len(f.responding()) == 0 && !slices.Contains(shownByMetrics, first.ID):
 		v.Health = Unknown
 	case first.Severity == Error:
 		v.Health = Degraded

@@ -200,6 +200,9 @@ func TestVerdictOfOverview(t *testing.T) {
 		"an archive": {func(o *overview) {
 			o.Archive, o.Members[2].Metrics = true, fmt.Sprint("holdfast_archive_revision 9\nholdfast_archive_time_seconds ", time.Now().Unix()-630)
 		}, Warnings, "up to revision 9, current 10 minutes ago", "Archive off"},
+		"an archive that has not answered": {func(o *overview) {
+			o.Archive = true
+		}, Healthy, "or not read yet", "failing"},
 		"an archive that fails since the start": {func(o *overview) {
 			o.Archive, o.Members[2].Metrics = true, "holdfast_archive_failing 1\n"
 		}, Warnings, "failing; its last revision is unknown", "empty so far"},
@@ -334,4 +337,17 @@ func TestMigrationVerdicts(t *testing.T) {
 	o.Members[0].Unready = []string{"linearizable_read failed: context deadline exceeded"}
 	expect(t, Summarize(o, nil).Findings, "source-silent",
 		"This cluster cannot reach the source that it follows: nothing can be written, and only serializable reads are answered.")
+}
+
+// A member that cannot serve refuses the requests of a login, so only its metrics are known.
+func TestFaultOfMemberThatRefusesLogin(t *testing.T) {
+	t.Parallel()
+	for fault, want := range map[string]string{"disk-full": "member-disk-full", "log-stalled": "member-stalled"} {
+		m := &endpointState{address: address{endpoint: "http://m1.example:2379"}, err: errors.New("unavailable")}
+		m.metrics = parseMetrics(fmt.Sprintf("etcd_server_has_leader 1\nholdfast_health_fault{fault=%q} 1\n", fault))
+		v := summarize(&facts{limits: DefaultLimits(), endpoints: []*endpointState{m}}).Verdict
+		if v.Health != Degraded || v.Finding != want {
+			t.Errorf("%s: the verdict is %+v", fault, v)
+		}
+	}
 }
