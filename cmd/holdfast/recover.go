@@ -152,4 +152,7 @@ func printProposal(out io.Writer, p *takeover.Proposal) {
 		fmt.Fprintln(out, "Make sure that the members that did not answer are down. Until they have contact with a\n"+
 			"recovered member, a majority of them can still acknowledge writes, and those are lost too.")
 	}
+	if p.NoRoom != "" {
+		fmt.Fprintln(out, "\nWarning: "+p.NoRoom)
+	}
 }

@@ -55,6 +55,10 @@ func (d *Directory) replacement() string {
 		d.Path, datadir.ReplacedName)
 }
 
+// UndoRejoin is the advice for members that wait for the data of a recovered member that is lost.
+const UndoRejoin = "only if all members with the recovered data are gone for good, stop the others, put back their " +
+	"old data directories from removed/, and remove the file " + datadir.ReplacedName + " from each"
+
 var errReplaced = errors.New("it still has the history that a recovery has replaced")
 
 // withoutReplaced turns the answers from a replaced history into errors. So that history neither stops nor admits this
@@ -92,7 +96,7 @@ func (d *Directory) RecoveryObstacle(s Settings, answers []Answer) string {
 	withThis := append(slices.Clip(survivors), Answer{Status: Status{Identity: d.Identity}})
 	switch {
 	case len(recovered) > 0:
-		return fmt.Sprintf("the cluster has been recovered already, as %s shows", describe(recovered))
+		return fmt.Sprintf("the cluster has been recovered already, as %s shows (%s)", describe(recovered), UndoRejoin)
 	case d.isReplaced():
 		return d.replacement()
 	case len(forcing) > 0:
@@ -132,7 +136,8 @@ func (d *Directory) NewerCopies(plan datadir.RecoveryPlan, answers []Answer) (se
 				loss.Log = end
 			}
 			sentences = append(sentences, fmt.Sprintf("The log of %s reaches entry %d, and that of this member "+
-				"entry %d. Stop %[1]s, and run \"holdfast recover\" there.", name, end.Index, plan.Last.Index))
+				"entry %d. Stop %[1]s, and run \"holdfast recover\" there. "+
+				"If its store is damaged, recover here with --discard-newer.", name, end.Index, plan.Last.Index))
 		}
 	}
 	running := filter(answers, func(a Answer) bool { return errors.Is(a.Err, errDistrust) && unaccepted(a) })

@@ -68,7 +68,8 @@ func (m *Member) recheckArchive() error {
 	}
 	archived, err := m.archivedRevision(context.Background(), timeout)
 	if newer := takeover.NewerArchive(plan, m.config.Archive, archived, err); newer != "" {
-		return m.cancelRecovery("another copy may have newer data now. " + newer)
+		return m.cancelRecovery("another copy may have newer data now. " + newer +
+			" The other members were not asked, and may be serving: run \"holdfast status\" against them first.")
 	}
 	return nil
 }

@@ -64,9 +64,13 @@ func (s *Stopped) Examine(ctx context.Context, network survey.Network) (f takeov
 		return f, err
 	}
 	end, err := replica.Preview(m.dir.Identity().Member, m.log, m.state)
-	if err != nil {
+	if errors.Is(err, replica.ErrEmptyMember) {
+		return f, fmt.Errorf("%w. If it was rejoining after a recovery, start the recovered member; %s",
+			err, survey.UndoRejoin)
+	} else if err != nil {
 		return f, err
 	}
+	f.FreeBytes, f.ReserveBytes = m.db.Free(), m.minFree
 	f.Last, f.Applied, f.Following = m.log.Last(), end.Applied(), end.Following().State
 	if f.Directory, err = survey.Read(m.dir, end.Members(), m.hasRun()); err != nil {
 		return f, err

@@ -37,6 +37,9 @@ type Facts struct {
 	Following machine.FollowState
 	Directory survey.Directory
 
+	// FreeBytes is the free space on the member's disk. With less than ReserveBytes a voter refuses writes.
+	FreeBytes, ReserveBytes uint64
+
 	Settings survey.Settings
 	Answers  []survey.Answer
 
@@ -61,6 +64,8 @@ type Proposal struct {
 	Voters, Observers, Unlisted, Answering, Silent []string
 	// Newer has a sentence for each copy that has more than this member, or may have.
 	Newer []string
+	// NoRoom is a warning if the disk of this member is too full for writes, or else "".
+	NoRoom string
 	// HasArchive says that the settings have an archive to compare.
 	HasArchive bool
 	// RaisesVersion says that members of releases up to 0.5.0 cannot rejoin.
@@ -117,6 +122,11 @@ func Decide(f Facts, c Choice) (p Proposal, err error) {
 	p.Plan.Last, p.Plan.From, p.Plan.To = f.Last, from, from+ident.Revision(archive.BumpAbove(from, f.Archived))
 	p.RaisesVersion = f.Applied.MachineVersion < machine.RolesVersion
 	p.HasArchive = f.Archive != ""
+	if f.FreeBytes < f.ReserveBytes {
+		p.NoRoom = fmt.Sprintf("Only %s are free on the disk of %s, and writes need %s. Free space before you "+
+			"start it, or recover from another survivor.",
+			shell.Size(int64(f.FreeBytes)), nameOf(own), shell.Size(int64(f.ReserveBytes)))
+	}
 	p.Newer, p.Plan.Accepted = d.NewerCopies(p.Plan, f.Answers)
 	if sentence := NewerArchive(p.Plan, f.Archive, f.Archived, f.ArchiveErr); sentence != "" {
 		p.Newer = append(p.Newer, sentence)

@@ -63,6 +63,31 @@ func TestDecide(t *testing.T) {
 	}
 }
 
+func TestWarningOfFullDisk(t *testing.T) {
+	for free, warns := range map[uint64]bool{0: true, 999: true, 1000: false} {
+		f := survivor()
+		f.FreeBytes, f.ReserveBytes = free, 1000
+		if p, err := Decide(f, Choice{}); err != nil || (p.NoRoom != "") != warns {
+			t.Errorf("with %d bytes free the warning is %q, and the error %v", free, p.NoRoom, err)
+		}
+	}
+}
+
+// A refusal that points to another member also says what to do if that one is of no use.
+func TestRefusalsNameTheWayOut(t *testing.T) {
+	for want, change := range map[string]func(*Facts){
+		"If its store is damaged, recover here with --discard-newer": peerEndsAt(60, 4),
+
+		"from removed/, and remove the file REPLACED": func(f *Facts) { f.Answers[1].Recoveries = []uint64{1} },
+	} {
+		f := survivor()
+		change(&f)
+		if _, err := Decide(f, Choice{}); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("the error is %v, and lacks %q", err, want)
+		}
+	}
+}
+
 // The override accepts the loss that the command has shown, and none of the others.
 func TestOverrideCoversOnlyWhatWasShown(t *testing.T) {
 	losses := map[string]func(*Facts){
