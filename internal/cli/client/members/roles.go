@@ -41,7 +41,7 @@ any moment.`,
 		Args:    cmdline.Args(cobra.NoArgs, "member roles takes only flags, such as --voters=NAME,NAME,NAME"),
 	}
 	cmd.Flags().StringSliceVar(&r.voters, "voters", nil,
-		"`names` or ids of all voters; the other voters become observers")
+		"`names` or ids of all voters; the other members become observers")
 	cmd.Flags().StringSliceVar(&r.observers, "observers", nil, "`names` or ids of members that become observers")
 	cmdline.DurationVar(cmd.Flags(), &r.wait, "wait", time.Minute, "time limit for the whole change; 0 means none")
 	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, _ []string) (err error) {
@@ -185,7 +185,8 @@ func (r *roleChange) nextSteps(members []*holdfastpb.Member) ([]*holdfastpb.Step
 	remaining := 0
 	for _, m := range members {
 		votes, observes := slices.Contains(voters, m.Id), slices.Contains(observers, m.Id)
-		observes = observes || r.voters != nil && !votes && !m.IsLearner
+		// That includes learners, because the leader may promote them by itself.
+		observes = observes || r.voters != nil && !votes
 		switch {
 		case votes && observes:
 			return nil, cmdline.BadArguments("%s is in both --voters and --observers", roleName(m))
