@@ -215,6 +215,39 @@ func testRecoverySparesNewCluster(t *testing.T) {
 	c.MustRead(c.Client(c.main...), "fresh", "1")
 }
 
+// The operator may have given up a recovery whose start was killed. It must not harm the cluster that serves now.
+func TestInterruptedRecoveryAsksAgain(t *testing.T) {
+	for want, serve := range map[string]func(*twoSites) *membertest.Member{
+		"a quorum of the cluster answers": func(c *twoSites) *membertest.Member {
+			c.Start(c.main...)
+			return c.main[0]
+		},
+		"members of another recovery answer": func(c *twoSites) *membertest.Member {
+			c.recoverAt(c.main[0])
+			return c.main[0]
+		},
+	} {
+		membertest.RunVirtual(t, want, func(t *testing.T) {
+			c := startSites(t, 2, 1)
+			survivor := c.second[0]
+			c.end(c.main...)
+			_, err := c.plan(survivor, takeover.Choice{})
+			c.must(err)
+			plan, err := os.ReadFile(filepath.Join(survivor.Config.DataDir, "RECOVERING"))
+			c.must(err)
+			c.Start(survivor)
+			survivor.Kill()
+			servertest.WriteFile(t, survivor.Config.DataDir, "RECOVERING", plan)
+
+			c.Put(c.Client(serve(c)), "later", "1")
+			wantRefusal(t, survivor.Try(), want)
+			c.wipe(survivor)
+			c.Start(survivor)
+			c.MustRead(c.Client(survivor), "later", "1")
+		})
+	}
+}
+
 // A start that was killed before it removed its plan repeats the entries. The revision still rises only once.
 func TestRecoveryIsCompletedOnce(t *testing.T) { membertest.Virtual(t, testRecoveryIsCompletedOnce) }
 

@@ -51,6 +51,13 @@ func Decide(d Directory, s Settings, answers []Answer) (v Verdict) {
 	if by, replaced := d.ReplacedIn(answers); replaced {
 		d.ReplacedBy = by
 	}
+	if obstacle := d.interruptedObstacle(s, answers); obstacle != "" {
+		v = say(Refuse, "an earlier start has begun \"holdfast recover\" and was interrupted, but now %s. To keep "+
+			"their data, move %s away now, and this member joins them; to complete the recovery, stop them first",
+			obstacle, d.Path)
+		v.ReplacedBy = d.ReplacedBy
+		return v
+	}
 	answers = d.withoutReplaced(answers)
 	withData := s.withData(answers)
 	sameCluster := filter(withData, func(a Answer) bool { return !a.Etcd && together(d.Identity, a.Identity) })

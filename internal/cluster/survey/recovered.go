@@ -151,6 +151,29 @@ func (d *Directory) NewerCopies(plan datadir.RecoveryPlan, answers []Answer) (se
 	return sentences, loss
 }
 
+// interrupted reports whether a start has recorded the lineage of its plan, but has not got as far as serving.
+func (d *Directory) interrupted() bool { return d.Plan.ID != 0 && d.Plan.ID == d.Last() }
+
+// interruptedObstacle returns why an interrupted recovery must not go on, or "" (V7). The operator may have given it up
+// long ago. It has acknowledged no write, so a refusal loses nothing.
+func (d *Directory) interruptedObstacle(s Settings, answers []Answer) string {
+	if !d.interrupted() {
+		return ""
+	}
+	sameID := filter(s.withData(answers), func(a Answer) bool { return a.Cluster == d.Cluster && a.Member != 0 })
+	isOld := func(a Answer) bool { return a.isReplacedBy(d.Cluster, d.Lineage) }
+	if old := filter(sameID, isOld); hasMajority(old) {
+		return fmt.Sprintf("a quorum of the cluster answers (%s)", describe(old))
+	}
+	rivals := filter(sameID, func(a Answer) bool {
+		return a.Last() != 0 && !isOld(a) && !slices.Contains(a.Recoveries, d.Plan.ID)
+	})
+	if len(rivals) > 0 {
+		return fmt.Sprintf("members of another recovery answer (%s)", describe(rivals))
+	}
+	return ""
+}
+
 // planObstacle returns why the start must cancel the directory's plan of a recovery, or "".
 func (d *Directory) planObstacle(s Settings, answers []Answer) string {
 	if !d.Recovers {

@@ -155,7 +155,7 @@ type Directory struct {
 	Removed  bool            // an earlier round of this start has learned that the member was removed
 
 	Recovers   bool                 // it has the plan of a recovery, which has not begun
-	Plan       datadir.RecoveryPlan // that plan
+	Plan       datadir.RecoveryPlan // that plan, or one whose recovery has begun
 	ReplacedBy ident.Lineage        // of the recovery that is known to have replaced its history
 
 	Refusal   datadir.Refusal
@@ -232,7 +232,7 @@ const maxFollowed = 64
 // own list may be outdated.
 func Ask(ctx context.Context, network Network, d Directory, s Settings) (answers []Answer) {
 	newcomer := s.Listed && (d.Cluster == 0 || d.Removed)
-	forces := s.Force || d.Recovers
+	forces := s.Force || d.Recovers || d.interrupted()
 	timeout := shortTimeout
 	if newcomer || d.Cluster == 0 && s.Existing || forces || d.alone() {
 		timeout = longTimeout

@@ -123,7 +123,7 @@ func (s *Stopped) Plan(plan datadir.RecoveryPlan) error {
 }
 
 var errRecoveryBegun = errors.New("an earlier recovery of this member has begun, and cannot be taken back: " +
-	"start the member, which completes it")
+	"start the member, which completes it; to give the recovery up, move the data directory away")
 
 // Cancel removes a plan that has not begun, and reports whether there was one.
 func (s *Stopped) Cancel() (found bool, err error) {
