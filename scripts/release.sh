@@ -32,8 +32,9 @@ build() { # arguments: file. Profile-guided optimization (-pgo) brings no gain.
 	CGO_ENABLED=0 go build -trimpath -ldflags "-s -w -X holdfast/internal/api/server.Version=$version" -o "$1" ./cmd/holdfast
 }
 
+cgo=0 # as in build. With cgo, a binary links more modules.
 licenses() { # arguments: file, platforms such as linux/amd64. It fails if a linked module has no licence.
-	GOOS='' GOARCH='' go run -C packaging ./licenses ../cmd/holdfast "${@:2}" >"$1"
+	CGO_ENABLED=$cgo GOOS='' GOARCH='' go run -C packaging ./licenses ../cmd/holdfast "${@:2}" >"$1"
 }
 
 image() { # arguments: directory, binary, licences. It also has the program names of etcd's image, at the same paths.
@@ -114,6 +115,7 @@ tag)
 	;;
 packages)
 	file=$(realpath "$3") dir=$(realpath "$2") arch=$(go env GOHOSTARCH)
+	cgo=$(go version -m "$file" | sed -n 's/.*CGO_ENABLED=//p')
 	licenses "$work/licenses" "linux/$arch"
 	texts "$work" "$file"
 	documents "$dir" "$work"

@@ -61,11 +61,11 @@ func linked(dir string, platforms []string) ([]*component, error) {
 	return components, nil
 }
 
-// listPackages returns the packages of the program in dir, as a release builds it. It compiles nothing.
+// listPackages returns the packages of the program in dir, with the environment's CGO_ENABLED. It compiles nothing.
 func listPackages(dir, platform string) (packages []listedPackage, err error) {
 	system, architecture, _ := strings.Cut(platform, "/")
 	list := exec.Command("go", "list", "-C", dir, "-deps", "-json=Dir,Root,Module", ".")
-	list.Env = append(os.Environ(), "CGO_ENABLED=0", "GOOS="+system, "GOARCH="+architecture)
+	list.Env = append(os.Environ(), "GOOS="+system, "GOARCH="+architecture)
 	list.Stderr = os.Stderr
 	out, err := list.Output()
 	if err != nil {

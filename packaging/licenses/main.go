@@ -32,7 +32,7 @@ func main() {
 }
 
 var (
-	licenseName = regexp.MustCompile(`(?i)^((un)?licen[cs]e|copying)([-._]|$)`)
+	licenseName = regexp.MustCompile(`(?i)(^|_)((un)?licen[cs]e|copying)([-._]|$)`)
 	noticeName  = regexp.MustCompile(`(?i)^(notices?|patents|copyright)([-._]|$)`)
 )
 
