@@ -103,7 +103,8 @@ export function graph(title, unit, lines, pointed, selected) {
     if (!points.length) return
     /** @param {Point} p */
     const height = p => Math.max(...lines.map(([, field]) => read(p, field) ?? 0))
-    const peak = points.filter(p => Math.abs(p.time - time) <= reach)
+    // The last period may end in the future. Its point is drawn at the right edge, so it is looked for there.
+    const peak = points.filter(p => Math.abs(Math.min(p.time, from + span) - time) <= reach)
       .reduce((best, p) => height(p) > height(best) ? p : best, points[nearest(time)])
     selected?.(peak.time - interval, peak.time)
   }
