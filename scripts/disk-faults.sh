@@ -6,5 +6,8 @@ cd "$(dirname "$0")/.."
 
 export HOLDFAST_EVERY_BYTE=1 HOLDFAST_POWER_CUTS=2000 HOLDFAST_FAILURES=500 HOLDFAST_DAMAGE=50 HOLDFAST_ALL_ENCRYPTED=1
 export HOLDFAST_WRITE_BACKS=40
+tests='Crash|PowerCut|Fail|Damage|Flip|Torn|Corrupt|Full|Missing|Witness|Adopted|Stall|Encrypted|SameState|AgreesWithModel'
+packages=$(scripts/packages-with-tests.sh "$tests")
+# shellcheck disable=SC2086 # packages is a list
 exec go test -count "${DISK_FAULTS_COUNT:-${CRASH_COUNT:-20}}" -timeout "${DISK_FAULTS_TIMEOUT:-${CRASH_TIMEOUT:-2h}}" \
-	-run 'Crash|PowerCut|Fail|Damage|Flip|Torn|Corrupt|Full|Missing|Witness|Adopted|Stall|Encrypted|SameState|AgreesWithModel' ./...
+	-run "$tests" $packages

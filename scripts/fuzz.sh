@@ -4,7 +4,8 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-for package in $(go list ./...); do
+packages=$(scripts/packages-with-tests.sh '^Fuzz')
+for package in $packages; do
 	names=$(go test -list '^Fuzz' "$package")
 	for target in $(grep '^Fuzz' <<<"$names" || true); do
 		go test -run '^$' -fuzz "^$target\$" -fuzztime "${FUZZ_TIME:-${FUZZTIME:-30s}}" "$package"

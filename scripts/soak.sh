@@ -6,4 +6,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 export HOLDFAST_KILLS="${SOAK_KILLS:-200}" HOLDFAST_BIG_DELETE="${SOAK_BIG_DELETE:-5000000}"
-exec go test -count=1 -v -timeout "${SOAK_TIMEOUT:-4h}" -run 'Soak|Kill' ./...
+tests='Soak|Kill'
+packages=$(scripts/packages-with-tests.sh "$tests")
+# shellcheck disable=SC2086 # packages is a list
+exec go test -count=1 -v -timeout "${SOAK_TIMEOUT:-4h}" -run "$tests" $packages
