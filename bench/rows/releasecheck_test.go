@@ -1,22 +1,60 @@
 package rows
 
 import (
+	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 )
 
-// "make release-check" runs every row that has a bound.
+// Every bound can fail "make release-check": some run has its row, with settings that its promise covers.
 func TestReleaseCheckHasAllBounds(t *testing.T) {
+	var checked []mark
+	for _, s := range releaseRuns(t) {
+		chosen, err := chooseRows(s.rows)
+		if err == nil {
+			err = checkFlagsApply(s.given, chosen)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, m := range bounds(s) {
+			runs := slices.ContainsFunc(chosen, func(r row) bool { return r.name == m.Row })
+			lacksEtcd := m.Ratio != 0 && s.alone
+			if runs && m.page != "" && !lacksEtcd {
+				checked = append(checked, m)
+			}
+		}
+	}
+	for _, m := range bounds(settings{}) {
+		if !slices.ContainsFunc(checked, func(c mark) bool { return c.Row == m.Row && c.Metric == m.Metric }) {
+			t.Errorf("no run checks %q of %s", m.Metric, m.Row)
+		}
+	}
+}
+
+// releaseRuns returns the settings of each run of "make release-check".
+func releaseRuns(t *testing.T) (runs []settings) {
 	out, err := exec.Command("../scripts/suites.sh", "smallest", "bench").Output()
 	if err != nil {
 		t.Fatal(err)
 	}
-	chosen, err := chooseRows(strings.TrimPrefix(strings.TrimSpace(string(out)), "BENCH_ROWS="))
-	for _, m := range bounds(settings{}) {
-		if !slices.ContainsFunc(chosen, func(r row) bool { return r.name == m.Row }) {
-			t.Fatalf("%q leaves out %s: %v", out, m.Row, err)
-		}
+	text, err := os.ReadFile(filepath.Join("..", strings.TrimPrefix(strings.TrimSpace(string(out)), "BENCH_RUNS=")))
+	if err != nil {
+		t.Fatal(err)
 	}
+	for line := range strings.Lines(string(text)) {
+		flags := strings.Fields(line)
+		if len(flags) == 0 || strings.HasPrefix(flags[0], "#") {
+			continue
+		}
+		s, err := parse(flags)
+		if err != nil {
+			t.Fatal(err)
+		}
+		runs = append(runs, s)
+	}
+	return runs
 }
