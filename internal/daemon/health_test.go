@@ -74,8 +74,18 @@ func TestHealthIsShown(t *testing.T) {
 				began := time.Now()
 				x.fault(c, hit)
 				time.Sleep(300 * time.Millisecond)
-				state := health.State{Fault: x.finds}
-				if status, body := membertest.Get(t, "http://"+hit.ClientAddress+"/readyz"); status != http.StatusServiceUnavailable || !strings.Contains(body, state.Reason()) {
+				readyz := "http://" + hit.ClientAddress + "/readyz"
+				// Each link counts as lost by its own last report. So the link to a new leader may be lost a heartbeat
+				// before the other one, and is the only fault for that long.
+				status, body := membertest.Get(t, readyz)
+				says := func(fault health.Fault) bool {
+					return status == http.StatusServiceUnavailable && strings.Contains(body, health.State{Fault: fault}.Reason())
+				}
+				if x.finds == health.CutOff && says(health.LeaderUnheard) {
+					time.Sleep(150 * time.Millisecond)
+					status, body = membertest.Get(t, readyz)
+				}
+				if !says(x.finds) {
 					t.Errorf("/readyz: %d %s", status, body)
 				}
 				if r, err := serving.Recv(); r.GetStatus() != healthpb.HealthCheckResponse_NOT_SERVING {
