@@ -146,6 +146,14 @@ func (w *window) usesManual() {
 	w.sees("No section has all of these words.")
 	w.types("[name=q]", "--listen-console-urls")
 	w.until("document.querySelector('.results mark')?.innerText === '--listen-console-urls'")
+	for pasted, phrase := range map[string]string{
+		"Error: etcdserver: mvcc: database space exceeded": "database space exceeded",
+		`"disk is full"`:                   "disk is full",
+		"HOLDFAST_QUOTA_BACKEND_BYTES=8Gi": "quota-backend-bytes",
+	} {
+		w.types("[name=q]", pasted)
+		w.until("document.querySelector('.results mark')?.innerText.includes(" + quote(phrase) + ")")
+	}
 	w.types("[name=q]", "Majority lost")
 	w.follows(".results li:first-child a")
 	w.showsSection("The majority is lost for good")

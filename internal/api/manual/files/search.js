@@ -1,5 +1,5 @@
-// The search page. It lists the sections that contain all words of the query. This is not a module, because browsers
-// do not load modules from a disk.
+// The search page. It lists the sections that contain all words of the query, or else its longest known phrase. This is
+// not a module, because browsers do not load modules from a disk.
 'use strict'
 
 /** @typedef {{address: string, page: string, heading: string, text: string, listed: boolean}} Section see search.go */
@@ -84,6 +84,30 @@ function find(words) {
 }
 
 /**
+ * longestPhrase returns the longest run of the query's words that the manual has, as the manual spells it. Punctuation
+ * does not count. A pasted message or variable has more around it than the manual quotes, such as "etcdserver:".
+ * @param {string} query in lower case
+ * @returns {string} empty if only single words of a longer query occur
+ */
+function longestPhrase(query) {
+  const words = query.match(/[a-z0-9]+/g) ?? []
+  const manual = sections.filter(section => section.listed)
+    .map(section => section.heading + '\n' + section.text).join('\n').toLowerCase()
+  let phrase = ''
+  let length = words.length > 1 ? 2 : 1
+  for (let first = 0; first + length <= words.length;) {
+    const match = manual.match('\\b' + words.slice(first, first + length).join('[^a-z0-9\n]{1,3}') + '\\b')
+    if (match) {
+      phrase = match[0]
+      length++
+    } else {
+      first++
+    }
+  }
+  return phrase
+}
+
+/**
  * describe says how many sections were found.
  * @param {number} count
  * @returns {string}
@@ -95,9 +119,17 @@ function describe(count) {
 }
 
 function show() {
-  const words = field.value.toLowerCase().match(/\S+/g)
-  const found = words ? find(words) : []
-  document.querySelector('[role=status]').textContent = words ? describe(found.length) : 'Type a word, a flag or a message.'
+  const query = field.value.toLowerCase()
+  let words = query.match(/\S+/g)
+  let found = words ? find(words) : []
+  let status = words ? describe(found.length) : 'Type a word, a flag or a message.'
+  const phrase = found.length === 0 && longestPhrase(query)
+  if (phrase) {
+    words = [phrase]
+    found = find(words)
+    status += ` Results for "${phrase}": ${describe(found.length)}`
+  }
+  document.querySelector('[role=status]').textContent = status
   document.querySelector('.results').replaceChildren(...found.slice(0, maxResults).map(section => result(section, words)))
 }
 
