@@ -25,6 +25,7 @@ import (
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/shell"
 	"holdfast/internal/lib/throttle"
+	"holdfast/internal/state/command"
 )
 
 func memberRolesCommand(f *connect.Program) *cobra.Command {
@@ -214,6 +215,10 @@ func (r *roleChange) change(
 	ctx, cancel := context.WithTimeout(ctx, r.connector.Timeout)
 	defer cancel()
 	_, err := holdfastpb.NewClusterClient(client.ActiveConnection()).Change(ctx, &holdfastpb.ChangeRequest{Steps: steps})
+	// The steps are valid, so this answer is from an earlier release. Another endpoint may have listed the roles.
+	if status.Convert(err).Message() == command.ErrMemberChange.Error() {
+		return cmdline.WithExitCode(cmdline.ExitFailed, errNoRoles)
+	}
 	if err != nil {
 		return rpctypes.Error(err)
 	}
@@ -233,7 +238,8 @@ func (r *roleChange) say(line string) {
 	}
 }
 
-var errNoRoles = errors.New("this endpoint knows no observers: it is an etcd or an earlier Holdfast")
+var errNoRoles = errors.New("this endpoint knows no observers: it is an etcd or an earlier Holdfast; " +
+	"upgrade all members, and run \"holdfast upgrade finish\"")
 
 // readRoles returns the members with their roles.
 func readRoles(ctx context.Context, client *clientv3.Client, timeout time.Duration) ([]*holdfastpb.Member, error) {
