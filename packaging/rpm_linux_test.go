@@ -29,6 +29,8 @@ func TestRPM(t *testing.T) {
 		return files[0]
 	}
 	says(t, "the installation", rpm("--install", file("1.0.0")), "not started")
+	says(t, "the licences", run(t, "rpm", "--query", "--licensefiles", "holdfast"), "/usr/share/doc/holdfast/copyright")
+	run(t, "ls", "/usr/share/doc/holdfast/CHANGELOG.md")
 	run(t, "ls", "/usr/share/doc/holdfast/copyright", "/usr/share/doc/holdfast/manual/operations/alerts.html")
 	kept := configure(t)
 	rpm("--upgrade", file("1.1.0"))

@@ -25,8 +25,10 @@ contents:
   - {src: "${TEXTS}/holdfast.zsh", dst: /usr/share/zsh/site-functions/_holdfast, expand: true, packager: rpm, file_info: {mode: 0644}}
   - {src: "${TEXTS}/holdfast.fish", dst: /usr/share/fish/vendor_completions.d/holdfast.fish, expand: true, file_info: {mode: 0644}}
   - {src: "${TEXTS}/holdfast-manual", dst: /usr/share/doc/holdfast/manual, type: tree, expand: true}
+  - {src: ../CHANGELOG.md, dst: /usr/share/doc/holdfast/CHANGELOG.md, file_info: {mode: 0644}}
   # The licences of Holdfast and of all that it links. Minimal systems keep only this file of a package's documents.
-  - {src: "${TEXTS}/licenses", dst: /usr/share/doc/holdfast/copyright, expand: true, file_info: {mode: 0644}}
+  - {src: "${TEXTS}/licenses", dst: /usr/share/doc/holdfast/copyright, expand: true, packager: deb, file_info: {mode: 0644}}
+  - {src: "${TEXTS}/licenses", dst: /usr/share/doc/holdfast/copyright, type: license, expand: true, packager: rpm, file_info: {mode: 0644}}
 scripts:
   postinstall: nfpm/postinstall.sh
   preremove: nfpm/preremove.sh

@@ -46,6 +46,9 @@ func ManPage(c *cobra.Command, version string, client *pflag.FlagSet) []byte {
 		p.text("Each can also come from the environment, as HOLDFASTCTL_NAME or ETCDCTL_NAME: in upper case, with underscores for dashes.")
 		p.flags(client)
 	}
+	p.section("SEE ALSO")
+	p.text("The packages have the manual in /usr/share/doc/holdfast/manual. A member's console serves it at " +
+		`/console/manual/, and "holdfast man --html --dir=DIR" writes it.`)
 	return p.Bytes()
 }
 
