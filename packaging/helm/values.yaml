@@ -78,7 +78,8 @@ extraVolumeMounts: []
 podSecurityContext: {}
 securityContext: {}
 
-# For the Prometheus operator.
+# For the Prometheus operator. The job is RELEASE-members. The alert rules select only jobs with "etcd" or "holdfast" in
+# their name, so change their selectors for another name.
 serviceMonitor:
   enabled: false
   interval: 30s

@@ -91,6 +91,7 @@ var sections = []struct {
 	{"migration.md#3-cut-over", []string{"fenced"}},
 	{"migration.md#while-the-cluster-follows", []string{"source-silent", "follow-broken", "follow-fails"}},
 	{"migration.md#in-etcds-directory", []string{"etcd-directory", "etcd-copy"}},
-	{"limits.md", []string{"oversized-value", "many-leases", "slow-watchers"}},
+	{"limits.md", []string{"oversized-value", "slow-watchers"}},
+	{"operations/sizing.md#your-own-case", []string{"many-leases"}},
 	{"configuration.md#unsafe-feature", []string{"syncs-off"}},
 }
