@@ -22,6 +22,9 @@ import (
 // it deletes.
 const maxGrowth = 512 << 20
 
+// deletionTimeout is the time limit for the deletion, also if a start completes it.
+const deletionTimeout = 10 * time.Minute
+
 // TestBigDeleteKilledIntegration kills the server during a request that deletes very many keys. After the
 // restart, either all of them or none must exist. When such a request runs to its end, it must need
 // a limited amount of memory, and other clients must be served meanwhile. HOLDFAST_BIG_DELETE is
@@ -111,7 +114,10 @@ func killDuringDelete(t *testing.T, s *servertest.Server, c *clientv3.Client, ke
 	cancel() // a request that was not sent before the kill would wait for the next server
 	acknowledged := <-answered == nil
 	began := time.Now()
-	s.Restart()
+	s.Launch()
+	if err := s.ReadyWithin(deletionTimeout); err != nil {
+		t.Fatalf("the server did not come up again: %v", err)
+	}
 	restarted := time.Since(began)
 	// The server applies its log before it opens the port, so the content is final here.
 	r, err := c.Get(within(t), "many/", clientv3.WithPrefix(), clientv3.WithCountOnly())
@@ -135,7 +141,7 @@ func killDuringDelete(t *testing.T, s *servertest.Server, c *clientv3.Client, ke
 // deleteBesideOthers deletes all keys while other clients read and write.
 func deleteBesideOthers(t *testing.T, s *servertest.Server, c *clientv3.Client, keys int) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), deletionTimeout)
 	defer cancel()
 	var others sync.WaitGroup
 	over := make(chan struct{})

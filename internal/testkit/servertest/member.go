@@ -8,6 +8,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
@@ -95,8 +96,11 @@ func (s *Server) Launch() {
 }
 
 // Ready waits until a launched server answers a serializable read.
-func (s *Server) Ready() error {
-	ctx, cancel := context.WithTimeout(context.Background(), readyTimeout)
+func (s *Server) Ready() error { return s.ReadyWithin(readyTimeout) }
+
+// ReadyWithin is Ready for a start that has much work to do.
+func (s *Server) ReadyWithin(timeout time.Duration) error {
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	return s.member.Ready(ctx, clientv3.WithSerializable())
 }
