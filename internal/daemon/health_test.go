@@ -79,7 +79,8 @@ func TestHealthIsShown(t *testing.T) {
 				// before the other one, and is the only fault for that long.
 				status, body := membertest.Get(t, readyz)
 				says := func(fault health.Fault) bool {
-					return status == http.StatusServiceUnavailable && strings.Contains(body, health.State{Fault: fault}.Reason())
+					reason := health.State{Fault: fault}.Reason()
+					return status == http.StatusServiceUnavailable && strings.Contains(body, reason)
 				}
 				if x.finds == health.CutOff && says(health.LeaderUnheard) {
 					time.Sleep(150 * time.Millisecond)
