@@ -148,8 +148,8 @@ func (w *window) usesManual() {
 	w.until("document.querySelector('.results mark')?.innerText === '--listen-console-urls'")
 	for pasted, phrase := range map[string]string{
 		"Error: etcdserver: mvcc: database space exceeded": "database space exceeded",
-		`"disk is full"`:                   "disk is full",
-		"HOLDFAST_QUOTA_BACKEND_BYTES=8Gi": "quota-backend-bytes",
+		`"disk is full"`:               "disk is full",
+		"ETCD_QUOTA_BACKEND_BYTES=8Gi": "--quota-backend-bytes",
 	} {
 		w.types("[name=q]", pasted)
 		w.until("document.querySelector('.results mark')?.innerText.includes(" + quote(phrase) + ")")

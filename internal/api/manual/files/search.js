@@ -84,8 +84,19 @@ function find(words) {
 }
 
 /**
+ * flagOf returns the flag for a query that begins with its environment variable, or else an empty string.
+ * @param {string} query
+ * @returns {string}
+ */
+function flagOf(query) {
+  const name = query.match(/^\W*(?:ETCD|HOLDFAST)(?:CTL)?_([A-Z0-9_]+)/)?.[1]
+  const flag = name && '--' + name.toLowerCase().replaceAll('_', '-')
+  return flag && find([flag]).length > 0 ? flag : ''
+}
+
+/**
  * longestPhrase returns the longest run of the query's words that the manual has, as the manual spells it. Punctuation
- * does not count. A pasted message or variable has more around it than the manual quotes, such as "etcdserver:".
+ * does not count. A pasted message has more around it than the manual quotes, such as "etcdserver:".
  * @param {string} query in lower case
  * @returns {string} empty if only single words of a longer query occur
  */
@@ -123,7 +134,7 @@ function show() {
   let words = query.match(/\S+/g)
   let found = words ? find(words) : []
   let status = words ? describe(found.length) : 'Type a word, a flag or a message.'
-  const phrase = found.length === 0 && longestPhrase(query)
+  const phrase = found.length === 0 && (flagOf(field.value) || longestPhrase(query))
   if (phrase) {
     words = [phrase]
     found = find(words)
