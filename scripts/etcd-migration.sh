@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Migrates from each version of etcd in ETCD_MIGRATION_VERSIONS and back, with ETCD_MIGRATION_KILLS (4) kills during
-# the cut-overs of each. ETCD_MIGRATION_DIR keeps etcd's programs for the next run.
+# the cut-overs of each, and ETCD_MIGRATION_JOURNEYS (32) journeys.
+# ETCD_MIGRATION_DIR keeps etcd's programs for the next run.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 

@@ -78,10 +78,47 @@ func allRoutes(versions []string) (all []route) {
 	return all
 }
 
+// routesPerVersion is four setups by two sizes by four victims.
+const routesPerVersion = 32
+
+// chooseRoutes returns count routes for each version. Four have every setup and every victim, and the next version has
+// the other size.
+func chooseRoutes(versions []string, count int) (chosen []route) {
+	const nextSize, nextSetupAndVictim = 4, 9 // distances in allRoutes
+	for i, version := range versions {
+		all := allRoutes([]string{version})
+		for n := range count {
+			chosen = append(chosen, all[(i*nextSize+n*nextSetupAndVictim)%len(all)])
+		}
+	}
+	return chosen
+}
+
+func TestChooseRoutes(t *testing.T) {
+	versions := []string{"3.4", "3.5", "3.6", "3.7", "3.8"}
+	all := chooseRoutes(versions, routesPerVersion)
+	for _, r := range allRoutes(versions) {
+		if !slices.Contains(all, r) {
+			t.Errorf("the full size lacks %v", r)
+		}
+		for _, like := range []func(route) bool{
+			func(c route) bool { return c.version == r.version && c.setup == r.setup },
+			func(c route) bool { return c.version == r.version && c.victim == r.victim },
+			func(c route) bool { return c.size == r.size && c.restored == r.restored },
+			func(c route) bool { return c.size == r.size && c.beside == r.beside },
+		} {
+			if !slices.ContainsFunc(chooseRoutes(versions, 4), like) {
+				t.Errorf("four routes for each version have none like %v", r)
+			}
+		}
+	}
+}
+
 // TestEtcdsJourneyIntegration follows an etcd, takes over, goes back, loses Holdfast, does both again, and then loses the etcd.
 // Between the steps clients send random
 // operations, and during the steps they write to both sides while somebody is killed. The constants of type law say what must hold.
-// If ETCDS names versions, it takes all routes for them, and otherwise a sample. PARITY_SEED repeats the operations of a journey.
+// If ETCDS names versions, it takes ETCD_MIGRATION_JOURNEYS routes for each, and otherwise a sample.
+// PARITY_SEED repeats the operations of a journey.
 func TestEtcdsJourneyIntegration(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
@@ -93,7 +130,11 @@ func TestEtcdsJourneyIntegration(t *testing.T) {
 	}
 	routes := sample
 	if versions := strings.Fields(os.Getenv("ETCDS")); len(versions) > 0 {
-		routes = allRoutes(versions)
+		count, err := strconv.Atoi(cmp.Or(os.Getenv("ETCD_MIGRATION_JOURNEYS"), strconv.Itoa(routesPerVersion)))
+		if err != nil || count < 1 || count > routesPerVersion {
+			t.Fatalf("ETCD_MIGRATION_JOURNEYS must be from 1 to %d", routesPerVersion)
+		}
+		routes = chooseRoutes(versions, count)
 	}
 	byVersion := map[string][]route{}
 	for _, r := range routes {
