@@ -58,11 +58,11 @@ const (
 		"If these are lost, move the wrong ones away, and treat the disks as lost. " +
 		"Then check again: \"holdfast status\"."
 	adviceFinishRestore = "If you are restoring the cluster, stop the members that this restore has left out, move " +
-		"their data away, and restore all of them from the same snapshot, or with --peers start them empty. " +
+		"their data away, and restore all of them from the same snapshot. With --peers, start them empty instead. " +
 		"Otherwise take the next step.\n"
 	adviceRestoreAll = "The data of {restored} began with a restore. If you are restoring the cluster to that data, " +
-		"stop the members of the other side, move their data away, and restore all of them from the same snapshot, " +
-		"or with --peers start them empty. Otherwise take the next step.\n"
+		"stop the members of the other side, move their data away, and restore all of them from the same snapshot. " +
+		"With --peers, start them empty instead. Otherwise take the next step.\n"
 
 	adviceRepair = "Run \"holdfast member repair --endpoints={endpoint}\"; the member fetches its data again from the others and clears the alarm."
 	// A member in quarantine cannot check a password.
