@@ -54,7 +54,7 @@ func (b *boundList) addComparisons(s settings) {
 	usualLoad := s.shape == shape{} && s.scale.Cluster >= shortScale.Cluster
 	for _, name := range []string{"kube-5k", "kube-5k-1.38"} {
 		b.add(readmePage, besideEtcd && usualLoad,
-			mark{Row: name, Metric: "cpu/write", Ratio: 0.7}, // "a quarter to a half less"
+			mark{Row: name, Metric: "cpu/write", Ratio: 0.7},
 			mark{Row: name, Metric: "peak memory", Ratio: 1})
 	}
 }
