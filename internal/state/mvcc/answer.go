@@ -10,6 +10,7 @@ import (
 
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
+	"holdfast/internal/storage/store"
 )
 
 // A row is one version of a key, stored as a protobuf KeyValue; a packed row has a compressed value. A query first
@@ -336,8 +337,8 @@ func (q *query) appendKv(dst, row []byte) (_ []byte, err error) {
 	}
 	if room := n + 6 + tailLen; len(dst)+room > cap(dst) {
 		expected := q.estimateSize(len(dst))
-		if q.await == nil && q.chunk == nil && len(dst) > unreservedBytes && int64(expected) > q.room {
-			return dst, ErrLarge // what is built until the room is used up would be thrown away
+		if err := q.checkRoom(len(dst), expected); err != nil {
+			return dst, err
 		}
 		if dst, err = q.alloc.grow(dst, room, expected); err != nil {
 			return dst, err
@@ -346,6 +347,30 @@ func (q *query) appendKv(dst, row []byte) (_ []byte, err error) {
 	q.kvs++
 	q.size += fieldHeaderLen(n) + n
 	return appendUnpacked(binary.AppendUvarint(append(dst, tagKvs), uint64(n)), row)
+}
+
+// checkRoom returns ErrLarge for an answer that will probably exceed the room, because all that is built of it would be
+// thrown away. size bytes of it are written, and expected is the result of estimateSize.
+//
+// Without a count of the keys, the interval's size on disk decides. That includes old versions, and an estimate that is
+// too high costs a second pass. So it is used only while large reads have all slots. Otherwise each of many such reads
+// would fill the room in vain, and leave neither room nor a processor to smaller ones.
+func (q *query) checkRoom(size, expected int) error {
+	if q.await != nil || q.chunk != nil || size <= unreservedBytes {
+		return nil
+	}
+	likely := float64(expected)
+	if expected == 0 && q.form == formWhole && q.store.scanSlots.full() {
+		onDisk, err := q.store.db.EstimateDiskUsage(bounds(q.r.Interval))
+		if err != nil {
+			return store.WrapRead("estimate the size of a part of the store", err)
+		}
+		likely = min(float64(onDisk), float64(size)/float64(q.kvs)*float64(q.limit))
+	}
+	if likely > float64(q.room) {
+		return ErrLarge
+	}
+	return nil
 }
 
 // measureKv counts a KeyValue of n bytes for an answer that is only measured.

@@ -3,6 +3,7 @@ package mvcc
 import (
 	"bytes"
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"runtime"
@@ -181,6 +182,50 @@ func TestWaiterGivesUp(t *testing.T) {
 	third.release()
 	if b.mu.free != 10 {
 		t.Fatalf("%d free", b.mu.free)
+	}
+}
+
+// While large reads have all slots, a read whose keys were never counted gives up early if its interval exceeds the
+// room. Reads that fit are still built, because they would otherwise queue behind the large ones.
+func TestLargeReadsDoNotFillTheRoomInVain(t *testing.T) {
+	const room, keysPerMiB = 8 << 20, 16
+	w := newHarness(t, vfs.NewMem(), Options{Budgets: NewBudgets(4 * room)})
+	value := make([]byte, 1<<20/keysPerMiB)
+	for prefix, mebibytes := range map[string]int{"large": 16, "small": 2} {
+		for i := range mebibytes * keysPerMiB {
+			rand.Read(value)
+			w.put(fmt.Sprintf("%s/%03d", prefix, i), string(value))
+		}
+	}
+	if err := w.db.Flush(); err != nil {
+		t.Fatal(err)
+	}
+	// keysRead builds an answer, and returns at how many keys it has looked.
+	keysRead := func(prefix string, limit int64) (int, error) {
+		how := w.s.budget.streaming()
+		how.throttle = new(scanThrottle)
+		keys := command.Interval{Shape: command.Span, Start: []byte(prefix + "/"), End: []byte(prefix + "0")}
+		a, err := w.s.answer(t.Context(), command.Range{Interval: keys, Limit: limit}, how)
+		a.Release()
+		return how.throttle.steps, err
+	}
+
+	if n, err := keysRead("large", 0); !errors.Is(err, ErrLarge) || n < 2*keysPerMiB {
+		t.Errorf("a read with free slots has ended after %d keys: %v", n, err)
+	}
+	for !w.s.scanSlots.full() {
+		w.s.scanSlots.taken <- struct{}{}
+	}
+	for _, limit := range []int64{0, 1000} {
+		if n, err := keysRead("large", limit); !errors.Is(err, ErrLarge) || n > keysPerMiB {
+			t.Errorf("a read of 16 MiB with the limit %d has ended after %d keys: %v", limit, n, err)
+		}
+	}
+	if _, err := keysRead("small", 0); err != nil {
+		t.Errorf("an interval of 2 MiB: %v", err)
+	}
+	if _, err := keysRead("large", 2*keysPerMiB); err != nil {
+		t.Errorf("a page of 2 MiB: %v", err)
 	}
 }
 

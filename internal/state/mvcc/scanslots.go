@@ -29,6 +29,9 @@ func newScanSlots(n int) *scanSlots {
 	return &scanSlots{taken: make(chan struct{}, n), entry: make(chan struct{}, 1)}
 }
 
+// full reports whether all slots are taken.
+func (s *scanSlots) full() bool { return len(s.taken) == cap(s.taken) }
+
 // occupy waits for a place in a semaphore. The error is that of ctx.
 func occupy(ctx context.Context, semaphore chan<- struct{}) error {
 	select {
