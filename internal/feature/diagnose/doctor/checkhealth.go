@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 
 	"holdfast/internal/cluster/health"
 	"holdfast/internal/lib/shell"
@@ -42,11 +43,7 @@ func (f *facts) checkForeignPeers(r *findingList, members []*endpointState) bool
 			if !m.metrics.on("holdfast_peer_foreign", "To", to) {
 				continue
 			}
-			if id, err := strconv.ParseUint(to, 16, 64); err == nil && f.member(id) != nil {
-				// A member that a restore has left out has no name, and its id does not tell which machine to stop.
-				to = cmp.Or(f.member(id).Name, f.peerURLs(to), to)
-			}
-			foreign = append(foreign, to)
+			foreign = append(foreign, f.peerName(m, to))
 		}
 		if len(foreign) > len(most) {
 			name, most = f.nameAt(m), foreign
@@ -65,6 +62,24 @@ func (f *facts) checkForeignPeers(r *findingList, members []*endpointState) bool
 		r.addAdvised("foreign-peer", advice, "name", name, "others", enumerate(most), "restored", enumerate(restored))
 	}
 	return most != nil
+}
+
+// peerName tells which machine a label of m's metrics means. A member that a restore has left out has no name, and its
+// peer URLs stand for it. If m belongs to another cluster, only its own overview has the ids that it uses.
+func (f *facts) peerName(m *endpointState, label string) string {
+	id, err := strconv.ParseUint(label, 16, 64)
+	if err != nil {
+		return label
+	}
+	if member := f.member(id); member != nil {
+		return cmp.Or(member.Name, f.peerURLs(label), label)
+	}
+	for _, r := range m.overview.GetMembers() {
+		if member := r.GetMember(); member.GetId() == id {
+			return cmp.Or(member.GetName(), strings.Join(member.GetPeerUrls(), ", "), label)
+		}
+	}
+	return label
 }
 
 func (m *endpointState) wasRestored() bool { return m.metrics.on("holdfast_restored") }

@@ -134,10 +134,18 @@ func (f *facts) adopt(overviews []*holdfastpb.OverviewResponse) {
 		if own.take(ownReport(o), o); !own.responded() {
 			return nil
 		}
-		if own.hasQuorum() {
-			return []uint64{uint64(own.recoveries()), 1}
+		// Counts of recoveries order only the histories of one cluster. A restore begins at 0 again.
+		replaces := func(other *holdfastpb.OverviewResponse) bool {
+			return other.GetHeader().GetClusterId() == o.GetHeader().GetClusterId() &&
+				ownReport(other).GetDetails().GetRecoveries() > own.recoveries()
 		}
-		return []uint64{uint64(own.recoveries()), 0, own.status.RaftAppliedIndex}
+		switch {
+		case slices.ContainsFunc(overviews, replaces):
+			return []uint64{0}
+		case own.hasQuorum():
+			return []uint64{2}
+		}
+		return []uint64{1, own.status.RaftAppliedIndex}
 	}
 	f.overview = slices.MaxFunc(overviews, func(a, b *holdfastpb.OverviewResponse) int { return slices.Compare(rank(a), rank(b)) })
 	f.members = nil

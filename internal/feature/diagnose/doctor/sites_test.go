@@ -204,21 +204,55 @@ func TestNewcomerWithoutRoom(t *testing.T) {
 		"The disk of the joining member at http://m4.example:2380 is too full for the data (5 free).")
 }
 
+// factsOfSides returns what a client knows that reaches one member of each side.
+func factsOfSides(sides ...sites) *facts {
+	f := &facts{limits: DefaultLimits(), now: time.Now()}
+	for _, s := range sides {
+		m := &endpointState{overview: s.OverviewResponse}
+		m.address, _ = parseEndpoint(ownReport(m.overview).Member.ClientUrls[0], false)
+		m.take(ownReport(m.overview), m.overview)
+		f.endpoints = append(f.endpoints, m)
+	}
+	f.adopt(f.overviews())
+	f.addUnreported()
+	return f
+}
+
+// A member with data from before a restore does not stand for the cluster, even if that data was once recovered.
+func TestRecoveredMemberLeftOutOfRestore(t *testing.T) {
+	t.Parallel()
+	restored, stale := newSites(), newSites()
+	restored.lose(2)
+	restored.report(0, "holdfast_restored 1")
+
+	stale.lose(0, 1, 3)
+	stale.loseLeader(2)
+	for _, r := range stale.Members {
+		r.Member.Id += 0xa0
+	}
+	stale.Header.ClusterId, stale.Header.MemberId, stale.Members[2].Details.Recoveries = 0xc2, 0xa3, 1
+	stale.status(2, func(s *pb.StatusResponse) { s.Header.ClusterId, s.Header.MemberId = 0xc2, 0xa3 })
+	stale.report(2, `holdfast_peer_foreign{To="a1"} 1`, `holdfast_peer_foreign{To="a2"} 1`)
+
+	for _, f := range []*facts{factsOfSides(stale, restored), factsOfSides(restored, stale)} {
+		v := summarize(f).Verdict
+		steps := fmt.Sprint(v.Steps)
+		if f.overview != restored.OverviewResponse || strings.Contains(steps, "the old site") {
+			t.Errorf("the stale member stands for the cluster: %+v", v)
+		}
+		if !strings.Contains(v.Sentence, "m1 and m2") || !strings.Contains(steps, "With --peers, start them empty") {
+			t.Errorf("the verdict lacks the names of the other side, or the step that completes the restore: %+v", v)
+		}
+	}
+}
+
 // A client that reaches two histories is told so, even if they have had no contact.
 func TestTwoHistories(t *testing.T) {
 	t.Parallel()
 	old := newSites()
 	old.lose(3)
 	for want, other := range map[string]sites{"old-site-runs": old, "two-recoveries": newSites().recoverAt(1)} {
-		f := &facts{limits: DefaultLimits(), now: time.Now()}
-		for _, s := range []sites{other, newSites().recoverAt(3)} {
-			m := &endpointState{overview: s.OverviewResponse}
-			m.address, _ = parseEndpoint(ownReport(m.overview).Member.ClientUrls[0], false)
-			m.take(ownReport(m.overview), m.overview)
-			f.endpoints = append(f.endpoints, m)
-		}
-		f.adopt(f.overviews())
-		f.addUnreported()
+		f := factsOfSides(other, newSites().recoverAt(3))
 		if v := summarize(f).Verdict; v.Finding != want || v.Health != Degraded || !strings.Contains(v.Sentence, "m4") {
 			t.Errorf("want %s, got %+v", want, v)
 		}
