@@ -254,8 +254,9 @@ func (m *Member) open() error {
 	var others node.Transport
 	if m.o.Transport != nil {
 		incarnations, err := dir.Incarnations()
-		if errors.Is(err, datadir.ErrCorrupt) {
-			m.o.Logger.Warn("the record of the other members' data directories is damaged and will be rebuilt", zap.Error(err))
+		if damage, ok := errors.AsType[*datadir.Corruption](err); ok { // the error's advice does not apply
+			m.o.Logger.Warn("the record of the other members' data directories is damaged and will be rebuilt",
+				zap.String("file", damage.File), zap.String("error", damage.What))
 		} else if err != nil {
 			return err
 		}
