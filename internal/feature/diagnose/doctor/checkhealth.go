@@ -31,6 +31,16 @@ func (m *endpointState) findsForeign(id uint64) bool {
 	return m.metrics.on("holdfast_peer_foreign", "To", fmt.Sprintf("%x", id))
 }
 
+// foreignPeers returns where the member finds another cluster or founding: ids of members, or listed peer URLs.
+func (m *endpointState) foreignPeers() (labels []string) {
+	for _, to := range m.metrics.values("holdfast_peer_foreign", "To") {
+		if m.metrics.on("holdfast_peer_foreign", "To", to) {
+			labels = append(labels, to)
+		}
+	}
+	return labels
+}
+
 // checkForeignPeers looks for members that find the data of another cluster at their peers' URLs. It adds a finding for the one
 // that finds the most, and reports whether there is one. Comparing ids is not enough: a cluster that was bootstrapped twice with
 // the same flags has the same ids both times.
@@ -39,10 +49,7 @@ func (f *facts) checkForeignPeers(r *findingList, members []*endpointState) bool
 	var most []string
 	for _, m := range members {
 		var foreign []string
-		for _, to := range m.metrics.values("holdfast_peer_foreign", "To") { // the id of a member, or a listed peer URL
-			if !m.metrics.on("holdfast_peer_foreign", "To", to) {
-				continue
-			}
+		for _, to := range m.foreignPeers() {
 			foreign = append(foreign, f.peerName(m, to))
 		}
 		if len(foreign) > len(most) {
@@ -50,16 +57,17 @@ func (f *facts) checkForeignPeers(r *findingList, members []*endpointState) bool
 		}
 	}
 	if slices.Sort(most); most != nil {
-		advice, restored := adviceTwoClusters, f.restoredSide(members)
+		advice, restored, recovered := adviceTwoClusters, f.restoredSide(members), f.recoveredSide(members)
+		if recovered != nil {
+			advice = adviceForeignAfterRecovery + advice
+		}
 		if restored != nil {
 			advice = adviceRestoreAll + advice
 		} else if slices.ContainsFunc(members, (*endpointState).wasRestored) {
 			advice = adviceFinishRestore + advice
 		}
-		if f.reporter().recoveries() > 0 {
-			advice = adviceForeignAfterRecovery + advice
-		}
-		r.addAdvised("foreign-peer", advice, "name", name, "others", enumerate(most), "restored", enumerate(restored))
+		r.addAdvised("foreign-peer", advice, "name", name, "others", enumerate(most),
+			"restored", enumerate(restored), "recovered", enumerate(recovered))
 	}
 	return most != nil
 }
@@ -104,6 +112,19 @@ func (f *facts) restoredSide(members []*endpointState) (names []string) {
 	}
 	if !opposed {
 		return nil
+	}
+	return slices.Sorted(slices.Values(names))
+}
+
+// recoveredSide returns the sorted names of the members that share the history with the most recoveries, if any.
+func (f *facts) recoveredSide(members []*endpointState) (names []string) {
+	newest := slices.MaxFunc(members, func(a, b *endpointState) int {
+		return cmp.Compare(a.recoveries(), b.recoveries())
+	})
+	for _, m := range members {
+		if m.recoveries() > 0 && m.recoveries() == newest.recoveries() && !m.opposes(newest) {
+			names = append(names, f.nameAt(m))
+		}
 	}
 	return slices.Sorted(slices.Values(names))
 }

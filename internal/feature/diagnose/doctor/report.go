@@ -129,25 +129,26 @@ func (f *facts) adopt(overviews []*holdfastpb.OverviewResponse) {
 	if len(overviews) == 0 {
 		return
 	}
-	rank := func(o *holdfastpb.OverviewResponse) []uint64 {
-		var own endpointState
-		if own.take(ownReport(o), o); !own.responded() {
-			return nil
-		}
-		// Counts of recoveries order only the histories of one cluster. A restore begins at 0 again.
-		replaces := func(other *holdfastpb.OverviewResponse) bool {
-			return other.GetHeader().GetClusterId() == o.GetHeader().GetClusterId() &&
-				ownReport(other).GetDetails().GetRecoveries() > own.recoveries()
-		}
+	var reporters []*endpointState
+	for _, o := range overviews {
+		m := &endpointState{overview: o}
+		m.take(ownReport(o), o)
+		reporters = append(reporters, m)
+	}
+	rank := func(m *endpointState) []uint64 {
 		switch {
-		case slices.ContainsFunc(overviews, replaces):
+		case !m.responded():
+			return nil
+		case m.replacedAmong(reporters):
 			return []uint64{0}
-		case own.hasQuorum():
+		case m.hasQuorum():
 			return []uint64{2}
 		}
-		return []uint64{1, own.status.RaftAppliedIndex}
+		return []uint64{1, m.status.RaftAppliedIndex}
 	}
-	f.overview = slices.MaxFunc(overviews, func(a, b *holdfastpb.OverviewResponse) int { return slices.Compare(rank(a), rank(b)) })
+	f.overview = slices.MaxFunc(reporters, func(a, b *endpointState) int {
+		return slices.Compare(rank(a), rank(b))
+	}).overview
 	f.members = nil
 	for _, r := range f.overview.Members {
 		m := r.GetMember()

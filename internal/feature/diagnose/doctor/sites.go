@@ -45,8 +45,9 @@ const (
 	adviceStopOneRecovery = "keep the side whose writes matter more. Stop every member of the other side, observers " +
 		"too. Move the data of each away and keep it, and start them again. They join empty."
 	// A recovered member reports only that another cluster answers, and not which history that has.
-	adviceForeignAfterRecovery = "This cluster was recovered. If the other side is the old site, stop its members " +
-		"now, because what they acknowledge is lost. Start them when both sides reach each other, and they rejoin.\n" +
+	adviceForeignAfterRecovery = "The data of {recovered} was recovered. If the other side is the old site, " +
+		"stop its members now, because what they acknowledge is lost. " +
+		"Start them when both sides reach each other, and they rejoin.\n" +
 		"If the other side was recovered too, " + adviceStopOneRecovery + "\nIn any other case: "
 )
 
@@ -226,6 +227,23 @@ func (m *endpointState) recoveries() uint32 {
 	return m.details.GetRecoveries()
 }
 
+// replacedAmong reports whether one of the members has a history that a recovery has made from m's.
+//
+// The counts of recoveries tell that only within one cluster. A restore begins at 0 again, and may keep the cluster id.
+// So nothing is known if m's side was restored, and has met another side without giving way to it.
+func (m *endpointState) replacedAmong(members []*endpointState) (replaced bool) {
+	for _, other := range members {
+		switch {
+		case !other.responded() || other.cluster() != m.cluster():
+		case other.recoveries() > m.recoveries():
+			replaced = true
+		case other.recoveries() == m.recoveries() && other.wasRestored() && other.foreignPeers() != nil:
+			return false
+		}
+	}
+	return replaced
+}
+
 // reporter returns the member whose overview the facts rest on, or nil.
 func (f *facts) reporter() *endpointState { return f.stateOf(f.overview.GetHeader().GetMemberId()) }
 
@@ -258,7 +276,9 @@ func (f *facts) checkHistories(r *findingList, members []*endpointState) bool {
 		switch {
 		case m.details == nil || m.cluster() != newest.cluster():
 		case m.recoveries() < newest.recoveries():
-			old = append(old, name)
+			if m.replacedAmong(members) { // otherwise checkForeignPeers reports both sides
+				old = append(old, name)
+			}
 		case f.member(m.id) == nil && m.hasQuorum() && !m.lists(newest.id):
 			apart = append(apart, name)
 		default:

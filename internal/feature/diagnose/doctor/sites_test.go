@@ -218,30 +218,46 @@ func factsOfSides(sides ...sites) *facts {
 	return f
 }
 
-// A member with data from before a restore does not stand for the cluster, even if that data was once recovered.
-func TestRecoveredMemberLeftOutOfRestore(t *testing.T) {
-	t.Parallel()
-	restored, stale := newSites(), newSites()
+// leftOutOfRestore returns a restored cluster, and m3 with the recovered data that it had before.
+func leftOutOfRestore(sameID, hasQuorum bool) (restored, stale sites) {
+	restored, stale = newSites(), newSites()
 	restored.lose(2)
-	restored.report(0, "holdfast_restored 1")
+	restored.report(0, "holdfast_restored 1", `holdfast_peer_foreign{To="3"} 1`)
 
 	stale.lose(0, 1, 3)
-	stale.loseLeader(2)
+	if !hasQuorum {
+		stale.loseLeader(2)
+	}
+	if !sameID {
+		stale.Header.ClusterId++
+		stale.status(2, func(s *pb.StatusResponse) { s.Header.ClusterId++ })
+	}
 	for _, r := range stale.Members {
 		r.Member.Id += 0xa0
 	}
-	stale.Header.ClusterId, stale.Header.MemberId, stale.Members[2].Details.Recoveries = 0xc2, 0xa3, 1
-	stale.status(2, func(s *pb.StatusResponse) { s.Header.ClusterId, s.Header.MemberId = 0xc2, 0xa3 })
+	stale.Header.MemberId, stale.Members[2].Details.Recoveries = 0xa3, 1
+	stale.status(2, func(s *pb.StatusResponse) { s.Header.MemberId = 0xa3 })
 	stale.report(2, `holdfast_peer_foreign{To="a1"} 1`, `holdfast_peer_foreign{To="a2"} 1`)
+	return restored, stale
+}
 
-	for _, f := range []*facts{factsOfSides(stale, restored), factsOfSides(restored, stale)} {
-		v := summarize(f).Verdict
-		steps := fmt.Sprint(v.Steps)
-		if f.overview != restored.OverviewResponse || strings.Contains(steps, "the old site") {
-			t.Errorf("the stale member stands for the cluster: %+v", v)
-		}
-		if !strings.Contains(v.Sentence, "m1 and m2") || !strings.Contains(steps, "With --peers, start them empty") {
-			t.Errorf("the verdict lacks the names of the other side, or the step that completes the restore: %+v", v)
+// Restored members are not called the old site of a member whose earlier data was once recovered.
+func TestRecoveredMemberLeftOutOfRestore(t *testing.T) {
+	t.Parallel()
+	for _, x := range []struct{ sameID, hasQuorum bool }{{false, false}, {false, true}, {true, false}, {true, true}} {
+		restored, stale := leftOutOfRestore(x.sameID, x.hasQuorum)
+		for _, f := range []*facts{factsOfSides(stale, restored), factsOfSides(restored, stale)} {
+			if !x.hasQuorum && f.overview != restored.OverviewResponse {
+				t.Errorf("%+v: the member without a quorum stands for the cluster", x)
+			}
+			v := summarize(f).Verdict
+			if v.Finding != "foreign-peer" || !strings.Contains(v.Sentence, "than m1 and m2") {
+				t.Fatalf("%+v: the verdict does not name two clusters: %+v", x, v)
+			}
+			first, second := fmt.Sprint(v.Steps[0]), fmt.Sprint(v.Steps[1])
+			if !strings.Contains(first, "With --peers, start them empty") || !strings.Contains(second, "the old site") {
+				t.Errorf("%+v: the steps must ask about the restore, and then about the recovery: %+v", x, v.Steps)
+			}
 		}
 	}
 }
