@@ -55,8 +55,8 @@ const (
 var siteConditions = []Condition{
 	{"old-site-runs", Error,
 		"The cluster was recovered at {recovered}, but the old history still runs at {old}. Writes there are lost.",
-		"Stop {old} now, and point all clients at the recovered members. " +
-			"Only if the cluster was restored or bootstrapped again after that recovery, stop {recovered} instead.\n" +
+		"If the cluster was restored or bootstrapped again after that recovery, stop {recovered}, and check again. " +
+			"Otherwise stop {old} now, and point all clients at the recovered members.\n" +
 			"Start the stopped members when both sides reach each other. " +
 			"Those of the old site keep their files in removed/, and rejoin. Then check again: \"holdfast status\"."},
 	{"two-recoveries", Error,
