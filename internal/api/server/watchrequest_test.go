@@ -31,8 +31,9 @@ func FuzzReadCreate(f *testing.F) {
 		if !readCreate(b, &got) {
 			return
 		}
+		// The library keeps a field with a wrong wire type as an unknown one, which nothing in the server reads.
 		var want pb.WatchRequest
-		if err := proto.Unmarshal(b, &want); err != nil {
+		if err := (proto.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(b, &want); err != nil {
 			t.Fatalf("%x was read, but the library says %v", b, err)
 		}
 		if !proto.Equal(want.GetCreateRequest(), &got) {
