@@ -1,13 +1,19 @@
 #!/usr/bin/env bash
 # Runs every fuzz target for FUZZ_TIME (default 30s), one after the other. Go stores a failing input in the package's
-# testdata/fuzz, and the ordinary tests use it from then on.
+# testdata/fuzz, and the ordinary tests use it from then on. A failed target does not stop the others.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
 packages=$(scripts/packages-with-tests.sh '^Fuzz')
+failed=()
 for package in $packages; do
 	names=$(go test -list '^Fuzz' "$package")
 	for target in $(grep '^Fuzz' <<<"$names" || true); do
-		go test -run '^$' -fuzz "^$target\$" -fuzztime "${FUZZ_TIME:-${FUZZTIME:-30s}}" "$package"
+		go test -run '^$' -fuzz "^$target\$" -fuzztime "${FUZZ_TIME:-${FUZZTIME:-30s}}" "$package" ||
+			failed+=("$package.$target")
 	done
 done
+if [ ${#failed[@]} -gt 0 ]; then
+	echo "These targets have failed: ${failed[*]}" >&2
+	exit 1
+fi
