@@ -197,15 +197,20 @@ func TestLargeReadsDoNotFillTheRoomInVain(t *testing.T) {
 			w.put(fmt.Sprintf("%s/%03d", prefix, i), string(value))
 		}
 	}
+	for i := range 16 * keysPerMiB {
+		rand.Read(value)
+		w.put(fmt.Sprintf("rewritten/%03d", i%keysPerMiB), string(value))
+	}
 	if err := w.db.Flush(); err != nil {
 		t.Fatal(err)
 	}
+	order := command.OrderAscend
 	// keysRead builds an answer, and returns at how many keys it has looked.
 	keysRead := func(prefix string, limit int64) (int, error) {
 		how := w.s.budget.streaming()
 		how.throttle = new(scanThrottle)
 		keys := command.Interval{Shape: command.Span, Start: []byte(prefix + "/"), End: []byte(prefix + "0")}
-		a, err := w.s.answer(t.Context(), command.Range{Interval: keys, Limit: limit}, how)
+		a, err := w.s.answer(t.Context(), command.Range{Interval: keys, Limit: limit, Order: order}, how)
 		a.Release()
 		return how.throttle.steps, err
 	}
@@ -224,8 +229,17 @@ func TestLargeReadsDoNotFillTheRoomInVain(t *testing.T) {
 	if _, err := keysRead("small", 0); err != nil {
 		t.Errorf("an interval of 2 MiB: %v", err)
 	}
+	if _, err := keysRead("rewritten", 0); err != nil {
+		t.Errorf("an interval of 1 MiB with 15 MiB of old versions: %v", err)
+	}
 	if _, err := keysRead("large", 2*keysPerMiB); err != nil {
 		t.Errorf("a page of 2 MiB: %v", err)
+	}
+	order = command.OrderDescend
+	for _, limit := range []int64{0, 1000} {
+		if _, err := keysRead("rewritten", limit); err != nil {
+			t.Errorf("1 MiB with old versions in descending order, with the limit %d: %v", limit, err)
+		}
 	}
 }
 

@@ -128,14 +128,19 @@ func (v *View) EstimateKeys(iv command.Interval) (int64, error) {
 		return keys, nil
 	}
 	live := s.Counts().LiveKeys
-	lower, upper := bounds(iv)
-	part, err := s.db.EstimateDiskUsage(lower, upper)
+	part, err := s.diskUsage(bounds(iv))
 	if err != nil {
-		return 0, store.WrapRead("estimate the size of a part of the store", err)
+		return 0, err
 	}
-	whole, err := s.db.EstimateDiskUsage(store.FamilyBounds(store.FamilyVersion))
+	whole, err := s.diskUsage(store.FamilyBounds(store.FamilyVersion))
 	if err != nil || whole == 0 {
-		return live, store.WrapRead("estimate the size of the store", err)
+		return live, err
 	}
 	return int64(float64(live) * float64(min(part, whole)) / float64(whole)), nil
+}
+
+// diskUsage returns about how many bytes the flushed rows between two keys of the store take.
+func (s *Store) diskUsage(lower, upper []byte) (uint64, error) {
+	n, err := s.db.EstimateDiskUsage(lower, upper)
+	return n, store.WrapRead("estimate the size of a part of the store", err)
 }
