@@ -26,6 +26,7 @@ import (
 	"holdfast/internal/lib/memlimit"
 	"holdfast/internal/lib/platform"
 	"holdfast/internal/lib/shell"
+	"holdfast/internal/lib/throttle"
 )
 
 // Exit codes of serve.
@@ -91,7 +92,12 @@ func serve(program string, args []string) int {
 // signal ends ctx. A member that the cluster removes although it is still in
 // --peers is started again, and joins anew.
 func runMember(ctx context.Context, c config.Config, socketMode fs.FileMode, logger *zap.Logger, console bool) int {
-	options := daemon.Options{Logger: logger, Starting: extendStart, SocketMode: socketMode, Sweeping: addThread}
+	shortage := throttle.NewShortage()
+	go shortage.Run(ctx)
+	options := daemon.Options{
+		Logger: logger, Starting: extendStart, SocketMode: socketMode, Sweeping: addThread,
+		ShortOfProcessors: shortage.Short,
+	}
 	m, err := daemon.Start(ctx, c, options)
 	if err != nil {
 		if ctx.Err() != nil {

@@ -91,7 +91,8 @@ func runLoop(n *Node) error {
 	l.readiness.floor, l.readiness.leaderlessSince, l.startTerm = l.state.Commit, l.started, l.state.Term
 	ticker := n.Clock.NewTicker(n.Settings.HeartbeatInterval)
 	defer ticker.Stop()
-	l.pacer.spacing.interval, l.gapOver = n.Settings.GroupCommitInterval, n.Clock.NewTimer(0)
+	l.pacer.spacing = spacing{interval: n.Settings.GroupCommitInterval, shortOfProcessors: n.ShortOfProcessors}
+	l.gapOver = n.Clock.NewTimer(0)
 	defer l.gapOver.Stop()
 	l.votesDue = n.Clock.NewTimer(0)
 	defer l.votesDue.Stop()
@@ -185,7 +186,7 @@ func (l *loopState) step() error {
 	for _, w := range l.finished {
 		switch w := w.(type) {
 		case *replica.Append:
-			l.pacer.appending--
+			l.pacer.countAppend(-1, w.Sync)
 			l.node.lookahead.unwritten.pop()
 			l.publishCommitIndex(w)
 		case *replica.Configure:
@@ -461,7 +462,7 @@ func (l *loopState) queueAppend(a *replica.Append) {
 		a.Join(l.postponed)
 		l.postponed = nil
 	}
-	l.pacer.appending++
+	l.pacer.countAppend(1, a.Sync)
 	l.node.lookahead.unwritten.push(a.Entries)
 	l.node.writer.queued.Add(1)
 	l.node.writer.queue.put(a)

@@ -1,0 +1,51 @@
+package throttle
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"holdfast/internal/lib/wakeup"
+)
+
+// shortageWindow is how long one measurement of a Shortage lasts.
+const shortageWindow = 500 * time.Millisecond
+
+// Shortage finds out whether this process is short of processors: its threads wait longer for one than they run.
+// It measures only while somebody asks, so it costs an idle member nothing.
+type Shortage struct {
+	times func() (running, waiting time.Duration)
+	asked chan struct{}
+	short atomic.Bool
+}
+
+// NewShortage returns a Shortage, which needs Run. Where the system does not count the waits, it never reports one.
+func NewShortage() *Shortage {
+	return &Shortage{times: threadTimes, asked: make(chan struct{}, 1)}
+}
+
+// Short returns the result of the last measurement, and requests the next one. It does not block.
+func (s *Shortage) Short() bool {
+	wakeup.Signal(s.asked)
+	return s.short.Load()
+}
+
+// Run does the requested measurements until ctx ends.
+func (s *Shortage) Run(ctx context.Context) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-s.asked:
+		}
+		ranBefore, waitedBefore := s.times()
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(shortageWindow):
+		}
+		ran, waited := s.times()
+		// The sums fall when a thread ends.
+		s.short.Store(ran > ranBefore && waited-waitedBefore > ran-ranBefore)
+	}
+}
