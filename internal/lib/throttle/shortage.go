@@ -12,6 +12,7 @@ import (
 const shortageWindow = 500 * time.Millisecond
 
 // Shortage finds out whether this process is short of processors: its threads wait longer for one than they run.
+// A shortage ends when they wait at most half as long. Otherwise a remedy that works would turn itself off.
 // It measures only while somebody asks, so it costs an idle member nothing.
 type Shortage struct {
 	times func() (running, waiting time.Duration)
@@ -45,7 +46,10 @@ func (s *Shortage) Run(ctx context.Context) {
 		case <-time.After(shortageWindow):
 		}
 		ran, waited := s.times()
-		// The sums fall when a thread ends.
-		s.short.Store(ran > ranBefore && waited-waitedBefore > ran-ranBefore)
+		tolerated := ran - ranBefore // negative if a thread has ended
+		if s.short.Load() {
+			tolerated /= 2
+		}
+		s.short.Store(tolerated > 0 && waited-waitedBefore > tolerated)
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// A shortage is judged by the last window alone, and is measured only on request.
+// A shortage begins and ends at its limits, and is measured only on request.
 func TestShortage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		type sums struct{ running, waiting time.Duration }
@@ -25,6 +25,8 @@ func TestShortage(t *testing.T) {
 			want          bool
 		}{
 			{"more waiting than running", sums{1000, 0}, sums{1010, 11}, true},
+			{"some relief", sums{}, sums{10, 6}, true},
+			{"half as much waiting", sums{}, sums{10, 5}, false},
 			{"as much waiting as running", sums{0, 1000}, sums{10, 1010}, false},
 			{"a thread has ended", sums{1000, 10}, sums{500, 5}, false},
 			{"the system keeps no times", sums{}, sums{}, false},
