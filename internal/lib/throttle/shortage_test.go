@@ -5,11 +5,13 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"holdfast/internal/testkit/virtualtime"
 )
 
 // A shortage begins and ends at its limits, and is measured only on request.
 func TestShortage(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		type sums struct{ running, waiting time.Duration }
 		readings := make(chan sums, 2)
 		s := NewShortage()
@@ -48,9 +50,10 @@ func TestShortage(t *testing.T) {
 	})
 }
 
+// Each thread has waited for a processor at least once, when it was created.
 func TestThreadTimes(t *testing.T) {
 	_, err := os.Stat("/proc/self/schedstat")
-	if running, waiting := threadTimes(); (running > 0) != (err == nil) || waiting < 0 {
+	if running, waiting := threadTimes(); (running > 0) != (err == nil) || (waiting > 0) != (err == nil) {
 		t.Errorf("the threads have run for %v and waited for %v; /proc/self/schedstat: %v", running, waiting, err)
 	}
 }
