@@ -82,8 +82,9 @@ func (c *Config) holdfastSettings() []Setting {
 			help("How long writes are batched for one sync of the log, "+
 				"if at least 1.25 arrive in that time on average: 625 a second with the default. "+
 				"It saves CPU time, and delays a write by half the interval on average. "+
-				"If at most 4 arrive and the leader is short of CPU time, it doubles the interval, up to 4 ms. "+
-				"The leader keeps the interval only while it measures no loss of write throughput. "+
+				"If at most 4 arrive and a leader with followers is short of CPU time, "+
+				"it doubles the interval, up to 4 ms. "+
+				"The leader keeps the interval only while the total rate of writes stays within 10 %. "+
 				"0 starts each sync as early as possible."),
 		duration(&c.ViewMaxAge, "view-max-age", "5m0s").lasting(time.Second, 24*time.Hour).
 			help("How long a client may take to read a RangeStream or a large response. Until then the space of keys that are deleted meanwhile is not freed."),

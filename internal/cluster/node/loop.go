@@ -85,13 +85,19 @@ type loopState struct {
 	stopCause error         // the reason
 }
 
+// mayDoubleSpacing reports whether fewer entries would relieve a shortage of processors. The entries of a sole voter
+// need no messages. They cost so little that a longer interval would only delay its clients.
+func (l *loopState) mayDoubleSpacing() bool {
+	return !l.state.SoleVoter && l.node.ShortOfProcessors != nil && l.node.ShortOfProcessors()
+}
+
 // runLoop is the goroutine that owns the replica.
 func runLoop(n *Node) error {
 	l := &loopState{node: n, state: n.Replica.State(), started: n.now(), ticksAdvanced: !n.Settings.InitialElectionTickAdvance}
 	l.readiness.floor, l.readiness.leaderlessSince, l.startTerm = l.state.Commit, l.started, l.state.Term
 	ticker := n.Clock.NewTicker(n.Settings.HeartbeatInterval)
 	defer ticker.Stop()
-	l.pacer.spacing = spacing{interval: n.Settings.GroupCommitInterval, shortOfProcessors: n.ShortOfProcessors}
+	l.pacer.spacing = spacing{interval: n.Settings.GroupCommitInterval, mayDouble: l.mayDoubleSpacing}
 	l.gapOver = n.Clock.NewTimer(0)
 	defer l.gapOver.Stop()
 	l.votesDue = n.Clock.NewTimer(0)

@@ -24,8 +24,8 @@ import "time"
 type spacing struct {
 	interval time.Duration // 0 turns spacing off
 
-	shortOfProcessors func() bool // may be nil
-	doubled           bool
+	mayDouble func() bool // may be nil
+	doubled   bool
 
 	phase spacingPhase
 	until time.Duration // the earliest end of an unspaced phase, or the latest one of a spaced phase
@@ -104,7 +104,7 @@ func (s *spacing) packed(now time.Duration, commands int) {
 	default:
 		many := rate*s.interval.Seconds() >= spacedCommands && s.commands > s.entries
 		smallEntries := max(rate, s.rate)*s.interval.Seconds() <= doubledCommands
-		s.doubled = many && smallEntries && s.shortOfProcessors != nil && s.shortOfProcessors()
+		s.doubled = many && smallEntries && s.mayDouble != nil && s.mayDouble()
 		if !many || rate > 2*s.rate { // the load has just begun, if at all
 			s.until = max(s.until, now+steadyTime)
 		}

@@ -95,7 +95,7 @@ func TestSpacingWithoutEnoughProcessors(t *testing.T) {
 		{"a long interval", 8 * ms, 8 * ms, 8 * ms},
 	} {
 		short := true
-		s := spacing{interval: c.interval, shortOfProcessors: func() bool { return short }}
+		s := spacing{interval: c.interval, mayDouble: func() bool { return short }}
 		var now, arrival time.Duration
 		longestGap := func() (longest time.Duration) {
 			for end := now + time.Minute; now < end; {
@@ -123,7 +123,7 @@ func TestSpacingWithoutEnoughProcessors(t *testing.T) {
 // Clients that wait for their answers keep their rate if the doubled interval is longer than a commit.
 func TestDoubledIntervalIsTried(t *testing.T) {
 	const commit, clients = 3 * time.Millisecond, 4
-	s := spacing{interval: 2 * time.Millisecond, shortOfProcessors: func() bool { return true }}
+	s := spacing{interval: 2 * time.Millisecond, mayDouble: func() bool { return true }}
 	entries, most := 0, int(time.Minute/commit)
 	for now := commit; now <= time.Minute; now += max(commit, s.gap()) {
 		s.packed(now, clients)
