@@ -26,7 +26,6 @@ import (
 	"holdfast/internal/lib/memlimit"
 	"holdfast/internal/lib/platform"
 	"holdfast/internal/lib/shell"
-	"holdfast/internal/lib/throttle"
 )
 
 // Exit codes of serve.
@@ -92,12 +91,7 @@ func serve(program string, args []string) int {
 // signal ends ctx. A member that the cluster removes although it is still in
 // --peers is started again, and joins anew.
 func runMember(ctx context.Context, c config.Config, socketMode fs.FileMode, logger *zap.Logger, console bool) int {
-	shortage := throttle.NewShortage()
-	go shortage.Run(ctx)
-	options := daemon.Options{
-		Logger: logger, Starting: extendStart, SocketMode: socketMode, Sweeping: addThread,
-		ShortOfProcessors: shortage.Short,
-	}
+	options := daemon.Options{Logger: logger, Starting: extendStart, SocketMode: socketMode, Sweeping: addThread}
 	m, err := daemon.Start(ctx, c, options)
 	if err != nil {
 		if ctx.Err() != nil {

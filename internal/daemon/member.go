@@ -71,8 +71,6 @@ type Options struct {
 	// Sweeping is node.Config.Sweeping. With it the owner of the process can tune the Go runtime, which a member
 	// never does by itself.
 	Sweeping func() (end func())
-	// ShortOfProcessors is node.Config.ShortOfProcessors.
-	ShortOfProcessors func() bool
 
 	Sizes wiring.Sizes // for tests
 	Env   Environment
@@ -271,19 +269,16 @@ func (m *Member) prepare(ctx context.Context) (err error) {
 func (m *Member) openCore(ctx context.Context, o Options) (err error) {
 	options := wiring.Options{
 		FS: m.fs, Logger: m.logger, Registerer: m.registry, Keys: m.keys, LatestVersion: m.env.MachineMax,
-		Sizes:             o.Sizes,
-		Sweeping:          o.Sweeping,
-		ShortOfProcessors: o.ShortOfProcessors,
-		BeforeApply:       m.env.BeforeApply,
-		Spilled:           m.env.Spilled,
-		Clock:             m.env.Clock,
-		Events:            m.record.Report,
-		OnApplied:         []func(*machine.Pending){m.recordExpiries, m.recordDeletions},
-		Bootstrap:         func(dir *datadir.Dir) (wiring.Bootstrap, error) { return m.bootstrap(ctx, dir) },
-		Resume: func(dir *datadir.Dir, d survey.Directory) (wiring.Bootstrap, error) {
-			return m.enter(ctx, dir, d)
-		},
-		Transport: m.newTransport, AwaitKey: m.startup.awaitPlugin(ctx), Opened: m.useScratch, Canceled: ctx.Err,
+		Sizes:       o.Sizes,
+		Sweeping:    o.Sweeping,
+		BeforeApply: m.env.BeforeApply,
+		Spilled:     m.env.Spilled,
+		Clock:       m.env.Clock,
+		Events:      m.record.Report,
+		OnApplied:   []func(*machine.Pending){m.recordExpiries, m.recordDeletions},
+		Bootstrap:   func(dir *datadir.Dir) (wiring.Bootstrap, error) { return m.bootstrap(ctx, dir) },
+		Resume:      func(dir *datadir.Dir, d survey.Directory) (wiring.Bootstrap, error) { return m.enter(ctx, dir, d) },
+		Transport:   m.newTransport, AwaitKey: m.startup.awaitPlugin(ctx), Opened: m.useScratch, Canceled: ctx.Err,
 	}
 	if m.place.list != nil {
 		options.Peers, options.ListedURL = m.place.list.List, m.place.url

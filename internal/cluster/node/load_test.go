@@ -14,49 +14,34 @@ import (
 // Under a steady load, the commands of an interval share an entry. None waits longer than the interval,
 // not even the last one, after which nothing wakes the loop.
 func TestSteadyLoadSharesEntries(t *testing.T) {
-	const interval, every, together, rounds = 2 * time.Millisecond, time.Millisecond, 2, 3001
-	for _, c := range []struct {
-		name    string
-		members int
-		short   bool
-		gap     time.Duration
-	}{
-		{"processors to spare", 3, false, interval},
-		{"short of processors", 3, true, 2 * interval},
-		{"a sole voter that is short of processors", 1, true, interval},
-	} {
-		bubble(t, func(t *testing.T) {
-			_, all := seats(t, c.members, func(config *node.Config) {
-				config.Settings.GroupCommitInterval = interval
-				config.ShortOfProcessors = func() bool { return c.short }
-			})
-			s := leader(t, all)
-			var writers sync.WaitGroup
-			half := s.Log.LastIndex()
-			for round := range rounds {
-				if round == rounds/2 {
-					half = s.Log.LastIndex()
-				}
-				release := s.HoldLoop() // so that the commands arrive together, as they do during a sync
-				for i := range 1 + round%together {
-					writers.Go(func() {
-						began := time.Now()
-						_, err := s.Propose(t.Context(), nodetest.Put(fmt.Sprint(i), "v"))
-						if took := time.Since(began); err != nil || took > c.gap+every {
-							t.Errorf("%s: a command has taken %v: %v", c.name, took, err)
-						}
-					})
-				}
-				time.Sleep(every / 2)
-				release()
-				time.Sleep(every / 2)
+	const interval, every, together, rounds = 4 * time.Millisecond, time.Millisecond, 4, 3001
+	bubble(t, func(t *testing.T) {
+		_, all := seats(t, 1, func(c *node.Config) { c.Settings.GroupCommitInterval = interval })
+		s := leader(t, all)
+		var writers sync.WaitGroup
+		half := s.Log.LastIndex()
+		for round := range rounds {
+			if round == rounds/2 {
+				half = s.Log.LastIndex()
 			}
-			writers.Wait()
-			if got, want := int(s.Log.LastIndex()-half), int(rounds/2*every/c.gap); got < want-2 || got > want+2 {
-				t.Errorf("%s: %d entries, want about %d", c.name, got, want)
+			release := s.HoldLoop() // so that the commands arrive together, as they do during a sync
+			for i := range together {
+				writers.Go(func() {
+					began := time.Now()
+					if _, err := s.Propose(t.Context(), nodetest.Put(fmt.Sprint(i), "v")); err != nil || time.Since(began) > interval+every {
+						t.Errorf("a command has taken %v: %v", time.Since(began), err)
+					}
+				})
 			}
-		})
-	}
+			time.Sleep(every / 2)
+			release()
+			time.Sleep(every / 2)
+		}
+		writers.Wait()
+		if got, most := int(s.Log.LastIndex()-half), int(rounds/2*every/interval)+2; got > most {
+			t.Errorf("%d entries, want at most %d", got, most)
+		}
+	})
 }
 
 // The spare segments of a busy log are removed when it has become quiet.

@@ -85,20 +85,13 @@ type loopState struct {
 	stopCause error         // the reason
 }
 
-// mayDoubleSpacing reports whether fewer entries would relieve a shortage of processors. The entries of a sole voter
-// need no messages. They cost so little that a longer interval would only delay its clients.
-func (l *loopState) mayDoubleSpacing() bool {
-	return !l.state.SoleVoter && l.node.ShortOfProcessors != nil && l.node.ShortOfProcessors()
-}
-
 // runLoop is the goroutine that owns the replica.
 func runLoop(n *Node) error {
 	l := &loopState{node: n, state: n.Replica.State(), started: n.now(), ticksAdvanced: !n.Settings.InitialElectionTickAdvance}
 	l.readiness.floor, l.readiness.leaderlessSince, l.startTerm = l.state.Commit, l.started, l.state.Term
 	ticker := n.Clock.NewTicker(n.Settings.HeartbeatInterval)
 	defer ticker.Stop()
-	l.pacer.spacing = spacing{interval: n.Settings.GroupCommitInterval, mayDouble: l.mayDoubleSpacing}
-	l.gapOver = n.Clock.NewTimer(0)
+	l.pacer.spacing.interval, l.gapOver = n.Settings.GroupCommitInterval, n.Clock.NewTimer(0)
 	defer l.gapOver.Stop()
 	l.votesDue = n.Clock.NewTimer(0)
 	defer l.votesDue.Stop()
@@ -192,7 +185,7 @@ func (l *loopState) step() error {
 	for _, w := range l.finished {
 		switch w := w.(type) {
 		case *replica.Append:
-			l.pacer.countAppend(-1, w.Sync)
+			l.pacer.appending--
 			l.node.lookahead.unwritten.pop()
 			l.publishCommitIndex(w)
 		case *replica.Configure:
@@ -468,7 +461,7 @@ func (l *loopState) queueAppend(a *replica.Append) {
 		a.Join(l.postponed)
 		l.postponed = nil
 	}
-	l.pacer.countAppend(1, a.Sync)
+	l.pacer.appending++
 	l.node.lookahead.unwritten.push(a.Entries)
 	l.node.writer.queued.Add(1)
 	l.node.writer.queue.put(a)

@@ -110,8 +110,6 @@ type Config struct {
 	// Sweeping is called when the deletion of compacted versions begins. The function that it
 	// returns is called when the deletion ends. May be nil.
 	Sweeping func() func()
-	// ShortOfProcessors is throttle.Shortage.Short. A leader asks it under a steady load. May be nil.
-	ShortOfProcessors func() bool
 
 	Writers *throttle.Writers // learns when callers wait for the log or the applier; nil means a new one
 

@@ -8,7 +8,6 @@ import "time"
 type pacer struct {
 	spacing     spacing
 	appending   int           // appends that the writer has not finished
-	syncing     int           // those of them that need a sync
 	lastEntry   time.Duration // when an entry was last made
 	lastForward time.Duration // when commands were last forwarded
 }
@@ -37,25 +36,13 @@ const timeInterval = 250 * time.Millisecond
 // wake the loop.
 func (p *pacer) mayPack(now time.Duration, bytes int) (ok bool, wakeAt time.Duration) {
 	little := bytes < packBytes
-	busy := p.appending > 0
-	if p.spacing.gap() > 0 {
-		busy = p.syncing > 0 // commands have gathered in the gap, so they need not wait for the write of a commit index
-	}
-	if busy && (little || p.appending >= maxAppending) && now-p.lastEntry < packWait {
+	if p.appending > 0 && (little || p.appending >= maxAppending) && now-p.lastEntry < packWait {
 		return false, 0
 	}
 	if gapEnds := p.lastEntry + p.spacing.gap(); little && now < gapEnds {
 		return false, gapEnds
 	}
 	return true, 0
-}
-
-// countAppend records that the writer has got an append (change is 1), or has finished it (-1).
-func (p *pacer) countAppend(change int, sync bool) {
-	p.appending += change
-	if sync {
-		p.syncing += change
-	}
 }
 
 // packed records an entry with commands.

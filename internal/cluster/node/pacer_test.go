@@ -9,12 +9,7 @@ import (
 const lastTime = time.Second
 
 func pacerIn(phase spacingPhase, appending int) *pacer {
-	p := &pacer{lastEntry: lastTime, lastForward: lastTime}
-	p.spacing = spacing{interval: 2 * time.Millisecond, phase: phase}
-	for range appending {
-		p.countAppend(1, true)
-	}
-	return p
+	return &pacer{spacing: spacing{interval: 2 * time.Millisecond, phase: phase}, appending: appending, lastEntry: lastTime, lastForward: lastTime}
 }
 
 // Each rule for packing holds on both sides of its limit.
@@ -43,18 +38,6 @@ func TestWhenToPack(t *testing.T) {
 	} {
 		if ok, wakeAt := pacerIn(c.phase, c.appending).mayPack(lastTime+c.since, c.bytes); ok != c.want || wakeAt != c.wakeAt {
 			t.Errorf("%s: %v, again at %v; want %v, %v", c.name, ok, wakeAt, c.want, c.wakeAt)
-		}
-	}
-}
-
-// Only an entry without a gap waits for the write of a commit index.
-func TestPackingBesideACommitIndex(t *testing.T) {
-	for phase, want := range map[spacingPhase]bool{unspaced: false, spaced: true} {
-		p := pacerIn(phase, 1)
-		p.countAppend(1, false)
-		p.countAppend(-1, true)
-		if ok, _ := p.mayPack(lastTime+p.spacing.interval, 1); ok != want {
-			t.Errorf("phase %d: %v", phase, ok)
 		}
 	}
 }

@@ -17,15 +17,9 @@ import "time"
 //	   ^                        | it has: pause                     | after spacedTime, or
 //	   +------------------------+-----------------------------------+ when the rate changes
 //
-// A leader that is short of processors doubles an interval that has few commands. These then wait longer for their
-// entry, but less for a processor. That is decided before each trial, so the trial covers the longer interval.
-//
 // Only the loop uses it.
 type spacing struct {
 	interval time.Duration // 0 turns spacing off
-
-	mayDouble func() bool // may be nil
-	doubled   bool
 
 	phase spacingPhase
 	until time.Duration // the earliest end of an unspaced phase, or the latest one of a spaced phase
@@ -63,19 +57,12 @@ const (
 	// client with one write at a time never causes.
 	steadyTime     = time.Second
 	spacedCommands = 1.25
-	// Beyond longestDoubled, a longer interval adds more latency than it saves in waits for a processor.
-	longestDoubled = 4 * time.Millisecond
-	// With more than doubledCommands in an interval, the commands cost more than their entry. Little can be saved.
-	doubledCommands = 4
 )
 
 // gap returns the minimum time between the last entry and the next one.
 func (s *spacing) gap() time.Duration {
 	if s.phase == unspaced {
 		return 0
-	}
-	if s.doubled {
-		return max(s.interval, min(2*s.interval, longestDoubled))
 	}
 	return s.interval
 }
@@ -103,8 +90,6 @@ func (s *spacing) packed(now time.Duration, commands int) {
 		}
 	default:
 		many := rate*s.interval.Seconds() >= spacedCommands && s.commands > s.entries
-		smallEntries := max(rate, s.rate)*s.interval.Seconds() <= doubledCommands
-		s.doubled = many && smallEntries && s.mayDouble != nil && s.mayDouble()
 		if !many || rate > 2*s.rate { // the load has just begun, if at all
 			s.until = max(s.until, now+steadyTime)
 		}

@@ -78,62 +78,6 @@ func TestSpacingOfRandomArrivals(t *testing.T) {
 	}
 }
 
-// An interval with few commands is longer for as long as processors are short.
-func TestSpacingWithoutEnoughProcessors(t *testing.T) {
-	const ms = time.Millisecond
-	for _, c := range []struct {
-		name            string
-		interval, every time.Duration // two commands arrive after every
-		want            time.Duration
-	}{
-		{"spacing is off", 0, 2 * ms, 0},
-		{"a light load", 2 * ms, 5 * ms, 0},
-		{"the default", 2 * ms, 2 * ms, 4 * ms},
-		{"many commands", 2 * ms, ms / 2, 2 * ms},
-		{"a short interval", ms, ms, 2 * ms},
-		{"a longer interval", 3 * ms, 2 * ms, 4 * ms},
-		{"a long interval", 8 * ms, 8 * ms, 8 * ms},
-	} {
-		short := true
-		s := spacing{interval: c.interval, mayDouble: func() bool { return short }}
-		var now, arrival time.Duration
-		longestGap := func() (longest time.Duration) {
-			for end := now + time.Minute; now < end; {
-				now = max(now+max(modelSync, s.gap()), arrival)
-				commands := 0
-				for ; arrival <= now; commands += 2 {
-					arrival += c.every
-				}
-				s.packed(now, commands)
-				longest = max(longest, s.gap())
-			}
-			return longest
-		}
-		if got := longestGap(); got != c.want {
-			t.Errorf("%s: the gap is %v, want %v", c.name, got, c.want)
-		}
-		short = false
-		longestGap()
-		if got := longestGap(); got != min(c.interval, c.want) {
-			t.Errorf("%s: with enough processors again, the gap is %v", c.name, got)
-		}
-	}
-}
-
-// Clients that wait for their answers keep their rate if the doubled interval is longer than a commit.
-func TestDoubledIntervalIsTried(t *testing.T) {
-	const commit, clients = 3 * time.Millisecond, 4
-	s := spacing{interval: 2 * time.Millisecond, mayDouble: func() bool { return true }}
-	entries, most := 0, int(time.Minute/commit)
-	for now := commit; now <= time.Minute; now += max(commit, s.gap()) {
-		s.packed(now, clients)
-		entries++
-	}
-	if entries == most || 100*entries < 99*most {
-		t.Errorf("%d of %d entries; only the trials may cost some", entries, most)
-	}
-}
-
 func TestSpacingFollowsTheLoad(t *testing.T) {
 	l := spacedLog{spacing: spacing{interval: 2 * time.Millisecond}}
 	l.run(time.Minute, steady)

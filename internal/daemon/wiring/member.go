@@ -103,8 +103,6 @@ type Options struct {
 	LatestVersion uint32
 	// Sweeping is node.Config.Sweeping.
 	Sweeping func() (end func())
-	// ShortOfProcessors is node.Config.ShortOfProcessors.
-	ShortOfProcessors func() bool
 	// BeforeApply is node.Config.BeforeApply.
 	BeforeApply func()
 	// Spilled is machine.Options.Spilled.
@@ -286,30 +284,29 @@ func (m *Member) open() error {
 		},
 	})
 	m.node = node.New(node.Config{
-		Settings:          *c,
-		Identity:          id,
-		Lineage:           m.marks.Lineage,
-		Boot:              randomNumber(),
-		Replica:           r,
-		Logger:            m.o.Logger.Named("node"),
-		Registerer:        m.o.Registerer,
-		Transport:         others,
-		Clock:             m.o.Clock,
-		FS:                dir.Encrypting(fs),
-		MinFreeBytes:      m.minFree,
-		FlushLogBytes:     m.o.Sizes.FlushLogBytes,
-		FlushLogEntries:   m.o.Sizes.FlushLogEntries,
-		KeepLogBytes:      m.o.Sizes.KeepLogBytes,
-		SnapshotTables:    m.o.Sizes.SnapshotTables,
-		Sweeping:          m.o.Sweeping,
-		ShortOfProcessors: m.o.ShortOfProcessors,
-		Stores:            stores,
-		Observer:          m.guard,
-		OnApplied:         append([]func(*machine.Pending){m.times.OnApplied, m.recent.OnApplied}, m.o.OnApplied...),
-		Events:            m.o.Events,
-		BeforeApply:       m.o.BeforeApply,
-		Writers:           m.debt.writers,
-		NoSpaceFile:       node.NoSpaceFile{Exists: m.marks.RanOutOfSpace, Set: dir.SetRanOutOfSpace},
+		Settings:        *c,
+		Identity:        id,
+		Lineage:         m.marks.Lineage,
+		Boot:            randomNumber(),
+		Replica:         r,
+		Logger:          m.o.Logger.Named("node"),
+		Registerer:      m.o.Registerer,
+		Transport:       others,
+		Clock:           m.o.Clock,
+		FS:              dir.Encrypting(fs),
+		MinFreeBytes:    m.minFree,
+		FlushLogBytes:   m.o.Sizes.FlushLogBytes,
+		FlushLogEntries: m.o.Sizes.FlushLogEntries,
+		KeepLogBytes:    m.o.Sizes.KeepLogBytes,
+		SnapshotTables:  m.o.Sizes.SnapshotTables,
+		Sweeping:        m.o.Sweeping,
+		Stores:          stores,
+		Observer:        m.guard,
+		OnApplied:       append([]func(*machine.Pending){m.times.OnApplied, m.recent.OnApplied}, m.o.OnApplied...),
+		Events:          m.o.Events,
+		BeforeApply:     m.o.BeforeApply,
+		Writers:         m.debt.writers,
+		NoSpaceFile:     node.NoSpaceFile{Exists: m.marks.RanOutOfSpace, Set: dir.SetRanOutOfSpace},
 	})
 	m.state, m.db = nil, nil // they belong to the node, which may replace them
 	m.times.Begin(m.node.KV().Revision(), m.node.Clock.Wall())
