@@ -25,7 +25,7 @@ func builtWithCgo() bool {
 
 // Settings of the C library, from which the storage engine allocates in a build with cgo.
 const (
-	// Huge pages save processor time for the memtables. For Go's own heap they have no benefit.
+	// Huge pages save processor time for the memtables. Go's own heap follows the system's setting.
 	hugeTunable = "glibc.malloc.hugetlb=1"
 	// Large blocks return to the system when they are freed. Otherwise the library keeps up to 200 MiB
 	// of them after bursts of large puts, outside of Go's limit.
