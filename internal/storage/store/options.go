@@ -71,8 +71,13 @@ func (o *Options) merges() (usual, most int) {
 // blockBytes is the size of a block. With Pebble's header it takes 16 KiB of memory. Go would round a larger one up to 18.
 const blockBytes = 16<<10 - 512
 
-// l0StopWrites is the number of sublevels in level 0 at which writes wait.
-const l0StopWrites = 24
+// Above l0Urgent sublevels in level 0, merges run without pauses. At l0StopWrites, writes wait until a merge has ended,
+// which may take longer than their timeout. Sublevels count until their merge ends. If merges just keep up, as many new
+// ones arrive meanwhile, so writes must go on up to twice that number.
+const (
+	l0Urgent     = 18
+	l0StopWrites = 2 * l0Urgent
+)
 
 // pebbleOptions returns Pebble's settings for o, and sets up a, which receives Pebble's failures and limits its
 // compactions (merges) by the free disk space. BenchmarkSettings compares block sizes and compressions. The first two

@@ -281,8 +281,8 @@ func (db *DB) Debt() Debt {
 const manyMemtables = 4
 
 // NearStall reports whether Pebble may soon stall writes. That is so if two full memtables wait behind the one being
-// flushed, or if level 0 has three quarters of the sublevels at which writes stop.
-func (d Debt) NearStall() bool { return d.Memtables >= manyMemtables || d.Sublevels > l0StopWrites/4*3 }
+// flushed, or if level 0 has more than half of the sublevels at which writes stop.
+func (d Debt) NearStall() bool { return d.Memtables >= manyMemtables || d.Sublevels > l0Urgent }
 
 // Usage returns the size of the store on disk in bytes, including obsolete files that are not removed yet.
 func (db *DB) Usage() uint64 { return db.usage(db.Metrics()) }
