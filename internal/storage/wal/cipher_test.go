@@ -170,14 +170,14 @@ func TestVersion2(t *testing.T) {
 	kept := vfs.NewMem()
 	_, err := vfs.Clone(vfs.Default, kept, "testdata/v2", testDir)
 	must(t, err)
-	for _, fs := range []vfs.FS{kept, written} {
+	for listing, fs := range map[string]vfs.FS{"v2.txt": kept, "v2-seal-room.txt": written} {
 		var out bytes.Buffer
 		report, err := Inspect(fs, testDir, &out)
 		must(t, err)
 		if report.Damage != nil || !report.Encrypted {
 			t.Errorf("the report is %+v", report)
 		}
-		golden(t, "v2.txt", out.Bytes())
+		golden(t, listing, out.Bytes())
 	}
 	sameEntries(t, all(t, open(t, kept, ident.Position{Index: 3, Term: 2}, smallLog)), want.entries)
 }

@@ -77,8 +77,8 @@ func TestFileOperations(t *testing.T) {
 	golden(t, "operations.txt", out.Bytes())
 }
 
-// TestVersion1 checks that the files in testdata/v1 can be opened, and that version 1 is still
-// written in the same way, with a seal where 0.3.0 wrote none.
+// TestVersion1 checks how version 1 is written, and that the files of each release can be opened. Those in testdata/v1
+// have no seals. In v1-sealed, a segment for a large group has room for a mark or a seal, and in v1-seal-room for both.
 func TestVersion1(t *testing.T) {
 	written := vfs.NewMem()
 	want := goldenWork(t, written, func(string) {})
@@ -86,15 +86,23 @@ func TestVersion1(t *testing.T) {
 	must(t, err)
 	for _, name := range names {
 		if filepath.Ext(name) == logSuffix {
-			golden(t, "v1-sealed/"+name, readFile(t, written, testDir+"/"+name))
+			golden(t, "v1-seal-room/"+name, readFile(t, written, testDir+"/"+name))
 		}
 	}
+	golden(t, "v1.txt", openGoldenLog(t, "v1", 174, want))
+	openGoldenLog(t, "v1-sealed", 174, want)
+	openGoldenLog(t, "v1-seal-room", 173, want)
+}
+
+// openGoldenLog checks the content of the log in a directory of testdata, and returns the output of Inspect.
+func openGoldenLog(t *testing.T, dir string, records int, want content) []byte {
+	t.Helper()
 	kept := vfs.NewMem()
 	must(t, kept.MkdirAll(testDir, 0o700))
-	paths, err := filepath.Glob("testdata/v1/*.log")
+	paths, err := filepath.Glob("testdata/" + dir + "/*.log")
 	must(t, err)
 	if len(paths) != 3 {
-		t.Fatalf("there are %d files in testdata/v1", len(paths))
+		t.Fatalf("there are %d files in testdata/%s", len(paths), dir)
 	}
 	for _, path := range paths {
 		b, err := os.ReadFile(path)
@@ -104,14 +112,14 @@ func TestVersion1(t *testing.T) {
 	var out bytes.Buffer
 	report, err := Inspect(kept, testDir, &out)
 	must(t, err)
-	if report.Damage != nil || report.Records != 174 || report.Behind != 0 {
+	if report.Damage != nil || report.Records != records || report.Behind != 0 {
 		t.Errorf("the report is %+v", report)
 	}
-	golden(t, "v1.txt", out.Bytes())
 	l := open(t, kept, ident.Position{Index: 3, Term: 2}, Options{})
 	sameEntries(t, all(t, l), want.entries)
 	if got := hardStateFromProto(l.HardState()); got != want.state {
 		t.Fatalf("hard state %+v, want %+v", got, want.state)
 	}
 	must(t, l.Close())
+	return out.Bytes()
 }

@@ -161,7 +161,7 @@ func (l *Log) Append(entries []*pb.Entry, hs *pb.HardState) error {
 	}
 	// Records never go below the start of their segment. So older segments can be removed by
 	// looking only at the starts.
-	if l.end+size+recordSize(0) > l.tail.size || before.Index < l.tail.start.Index {
+	if l.end+size+endRoom > l.tail.size || before.Index < l.tail.start.Index {
 		if err := l.roll(header{start: before, state: old}, size); err != nil {
 			return err
 		}
@@ -301,7 +301,7 @@ func (l *Log) Mark() error {
 	l.chunk, l.chunkEnd = l.chunk[:0], l.end
 	var err error
 	inOtherBlock := false
-	for err == nil && !inOtherBlock && l.end+recordSize(0) <= l.tail.size {
+	for err == nil && !inOtherBlock && l.end+endRoom <= l.tail.size {
 		inOtherBlock = l.end/diskBlock > (l.dataEnd-1)/diskBlock
 		err = l.record(kindMark, nil, nil)
 	}

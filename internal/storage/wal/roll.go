@@ -90,10 +90,10 @@ func (l *Log) sparePath(number uint64) string {
 	}
 }
 
-// takeFile returns a file for the next segment, and its size. It has room for recordBytes of records and one empty
-// record (see Mark). That is a preallocated spare, or a new file if the records exceed the size of a segment.
+// takeFile returns a file for the next segment, and its size. It has room for recordBytes of records, a mark and a
+// seal. That is a preallocated spare, or a new file if the records exceed the size of a segment.
 func (l *Log) takeFile(recordBytes int64) (file spare, size int64, err error) {
-	need := headerSize + recordBytes + recordSize(0)
+	need := headerSize + recordBytes + endRoom
 	if need <= l.opts.SegmentBytes {
 		if err := l.PrepareSpare(); err != nil {
 			return spare{}, 0, err
@@ -130,7 +130,7 @@ func (l *Log) roll(h header, recordBytes int64) error {
 	}
 	// There is no seal if the new segment overwrites entries, because Open may remove that segment again (tailIsVoid).
 	if l.end+sealSize <= l.tail.size && h.start.Index >= l.last().Index {
-		if _, err := l.tail.file.WriteAt(l.tail.seal(), l.end); err != nil {
+		if err := l.sealTail(); err != nil {
 			return l.fail("seal "+l.tail.path, errors.Join(err, s.file.Close()))
 		}
 	}
@@ -145,6 +145,15 @@ func (l *Log) roll(h header, recordBytes int64) error {
 	l.mu.end = s.base + l.end
 	l.mu.Unlock()
 	return nil
+}
+
+// sealTail ends the current segment with its seal. The seal is durable before the next segment gets a record, so that
+// no power cut hides the deletion of that segment.
+func (l *Log) sealTail() error {
+	if _, err := l.tail.file.WriteAt(l.tail.seal(), l.end); err != nil {
+		return err
+	}
+	return l.syncFile(l.tail.file)
 }
 
 // install writes the header to the file at path and renames the file to its final name. Each step

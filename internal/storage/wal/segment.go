@@ -162,6 +162,9 @@ func (l *Log) syncDir() error {
 // sealSize is the length of a seal.
 const sealSize = 8
 
+// endRoom is the space that a group leaves free in its segment, for a mark and a seal.
+const endRoom = recordHead + sealSize
+
 // seal returns the bytes that follow the last record once the next segment is durable. They show that a deleted newest
 // segment existed. The constant is "NEXTFILE".
 func (s *segment) seal() []byte {

@@ -1,0 +1,34 @@
+package wal
+
+import (
+	"errors"
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+)
+
+// TestDeletedSegmentIsMissedAfterAPowerCut deletes the newest segment, which has a synced entry, and drops all that is
+// not synced. The log must be refused, however full the segment before it was, and also if marks have filled that.
+func TestDeletedSegmentIsMissedAfterAPowerCut(t *testing.T) {
+	segmentBytes := int(smallLog.SegmentBytes)
+	for _, idle := range []bool{false, true} {
+		for size := segmentBytes - headerSize - 200; size < segmentBytes; size += recordAlign {
+			fs := vfs.NewCrashableMem()
+			l := newLog(t, fs, smallLog)
+			must(t, l.Append(entriesOf(1, 1, 1, size), hard(1, 0, 0)))
+			must(t, l.Sync())
+			if idle {
+				must(t, l.Mark())
+			}
+			must(t, l.Append(entriesOf(2, 2, 1, 300), nil))
+			must(t, l.Sync())
+
+			fs = fs.CrashClone(vfs.CrashCloneCfg{})
+			must(t, fs.Remove(l.tail.path))
+			_, err := Open(fs, testDir, testID, Witness{}, smallLog)
+			if _, refused := errors.AsType[*Corruption](err); !refused {
+				t.Errorf("after an entry of %d bytes, idle: %v: got %v, want a corruption", size, idle, err)
+			}
+		}
+	}
+}
