@@ -78,6 +78,17 @@ func allocate(f vfs.File, size int64) bool {
 	return err == nil && platform.AllocatedBytes(info) >= size
 }
 
+// restOfBlock returns the zeros to add to a write between two offsets at the end of the log, so that it fills the block
+// that it begins last. The blocks of a reused file may have left the page cache. The kernel then reads a block from the
+// disk before it changes a part of it, and the append waits for that. The zeros replace no record of this segment.
+func (l *Log) restOfBlock(from, to int64) []byte {
+	block := (to - 1) / diskBlock * diskBlock
+	if block < from {
+		return nil // an earlier write has begun it
+	}
+	return zeros[:min(block+diskBlock, l.tail.size)-to]
+}
+
 // zeroAhead is called before a sync. It writes zeros after the end of the log, if the next small syncs would otherwise
 // reach blocks that were never written.
 func (l *Log) zeroAhead() error {

@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"bytes"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -14,6 +15,7 @@ type meteredFS struct {
 	vfs.FS
 	pretends bool // Preallocate succeeds and does nothing
 	written  int64
+	zeroed   int64 // of the writes that have only zeros
 }
 
 func (fs *meteredFS) Unwrap() vfs.FS { return fs.FS }
@@ -30,6 +32,9 @@ type meteredFile struct {
 
 func (f meteredFile) WriteAt(p []byte, at int64) (int, error) {
 	f.fs.written += int64(len(p))
+	if len(bytes.Trim(p, "\x00")) == 0 {
+		f.fs.zeroed += int64(len(p))
+	}
 	return f.File.WriteAt(p, at)
 }
 
@@ -74,15 +79,15 @@ func TestZerosGoAheadOfSmallSyncs(t *testing.T) {
 	const segment = 1 << 20
 	o, fs := Options{SegmentBytes: segment, allocates: true}, &meteredFS{FS: vfs.NewMem()}
 	l := newLog(t, fs, o)
-	// use fills most of a segment with entries of the sizes, and returns how many zeros were written.
+	// use fills most of a segment with entries of the sizes, and returns how many zeros went ahead of them.
 	use := func(sizes ...int) int64 {
-		want, before := all(t, l), fs.written-l.end
+		want, before := all(t, l), fs.zeroed
 		for n := 0; l.end < segment*7/8; n++ {
 			want = append(want, entry(uint64(l.LastIndex())+1, 1, sizes[n%len(sizes)]))
 			must(t, l.Append(want[len(want)-1:], nil))
 			must(t, l.Sync())
 		}
-		zeroed := fs.written - l.end - before
+		zeroed := fs.zeroed - before
 		sameEntries(t, all(t, open(t, copyFiles(t, fs, nil), l.last(), o)), want)
 		must(t, l.Reset(l.last())) // two files take turns
 		return zeroed

@@ -263,8 +263,10 @@ func (l *Log) flushChunk() error {
 	if len(l.chunk) == 0 {
 		return nil
 	}
-	_, err := l.tail.file.WriteAt(l.chunk, l.chunkEnd)
+	from := l.chunkEnd
 	l.chunkEnd += int64(len(l.chunk))
+	l.chunk = append(l.chunk, l.restOfBlock(from, l.chunkEnd)...)
+	_, err := l.tail.file.WriteAt(l.chunk, from)
 	l.chunk = l.chunk[:0]
 	return err
 }
