@@ -126,15 +126,24 @@ func (w *Writer) Discard() {
 type writerBuffers struct {
 	rows   map[string]pendingWrite
 	events []Event
+
+	mostRows int // the largest size that rows has had
 }
 
 const spareRows = 1 << 10
 
-// recycleBuffers keeps the map and the slice of w for the next Writer, unless they are large.
+// sparseFactor is the ratio of a map's largest size to its present one above which it counts as mostly empty.
+const sparseFactor = 16
+
+// recycleBuffers keeps the map and the slice of w for the next Writer, unless they are large. A map never shrinks, and
+// each batch walks and clears all of its slots. So one that is mostly empty is not kept either.
 func (s *Store) recycleBuffers(w *Writer) {
-	if len(w.rows) <= spareRows && !w.overflowed {
+	s.spare.mostRows = max(s.spare.mostRows, len(w.rows))
+	if s.spare.mostRows <= min(spareRows, sparseFactor*max(len(w.rows), 1)) && !w.overflowed {
 		clear(w.rows)
 		s.spare.rows = w.rows
+	} else {
+		s.spare.mostRows = 0
 	}
 	w.rows = nil
 	if cap(w.events) <= spareRows {
