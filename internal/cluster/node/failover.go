@@ -26,8 +26,5 @@ func (l *loopState) handleGone(id ident.MemberID) {
 
 // releaseVotes lets the replica go on with such an election, and wakes the loop when it can go on again.
 func (l *loopState) releaseVotes() {
-	now := l.node.now()
-	if again := l.node.Replica.ReleaseVotes(now, l.node.Settings.HeartbeatInterval); again != 0 {
-		l.votesDue.Reset(again - now)
-	}
+	l.wakeBy(l.node.Replica.ReleaseVotes(l.node.now(), l.node.Settings.HeartbeatInterval))
 }

@@ -12,8 +12,7 @@ package node
 //	5  ask for a read index on behalf of all reads that wait, dispatch again, and answer the reads
 //	   whose index is applied
 //
-// The next turn begins with a tick, at the end of a gap (wakeBy), when held pre-votes are due, or when
-// another goroutine signals Node.loop.
+// The next turn begins with a tick, at a time given to wakeBy, or when another goroutine signals Node.loop.
 
 import (
 	"errors"
@@ -53,7 +52,7 @@ type loopState struct {
 	outgoing       []transport.Message // messages for the transport; see sendMessages
 
 	pacer   pacer
-	gapOver Timer         // wakes the loop when the next entry, forward or request for a read index is due
+	gapOver Timer         // wakes the loop when an entry, a forward, a request for a read index or a pre-vote is due
 	gapEnds time.Duration // the time for which gapOver is set; 0 if it is not
 
 	forwarding       forwarding
@@ -61,7 +60,6 @@ type loopState struct {
 	forwarded        forwardedQueue
 	memberChanges    memberChanges
 
-	votesDue Timer      // wakes the loop when the replica wants to release pre-votes
 	readTerm ident.Term // the term whose leader was asked for the read indexes under way; 0 if none can be asked
 
 	lastActive map[ident.MemberID]time.Duration // when each follower was last known to be active
@@ -93,8 +91,6 @@ func runLoop(n *Node) error {
 	defer ticker.Stop()
 	l.pacer.spacing.interval, l.gapOver = n.Settings.GroupCommitInterval, n.Clock.NewTimer(0)
 	defer l.gapOver.Stop()
-	l.votesDue = n.Clock.NewTimer(0)
-	defer l.votesDue.Stop()
 	if l.state.SoleVoter {
 		if err := n.Replica.Campaign(); err != nil {
 			return err
@@ -122,7 +118,6 @@ func runLoop(n *Node) error {
 		case <-ticker.C():
 			l.tick()
 		case <-n.loop.wake:
-		case <-l.votesDue.C():
 		case <-l.gapOver.C():
 			l.gapEnds = 0
 		}

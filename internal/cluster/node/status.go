@@ -75,8 +75,9 @@ func publishStatus(n *Node, r replica.State) {
 	if old != nil && *old == s {
 		return
 	}
-	n.status.Store(&s)
-	n.metrics.status(old, &s)
+	changed := new(s) // a copy, so that the many calls without a change allocate nothing
+	n.status.Store(changed)
+	n.metrics.status(old, changed)
 }
 
 // ClusterID returns the id of the cluster.

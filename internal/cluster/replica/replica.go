@@ -203,8 +203,7 @@ func (r *Replica) Next() (Work, bool) {
 		r.queueReady(r.raw.Ready())
 	}
 	w := r.work[0]
-	r.work[0] = nil
-	r.work = r.work[1:]
+	r.work = slices.Delete(r.work, 0, 1) // keeps the capacity
 	return w, true
 }
 

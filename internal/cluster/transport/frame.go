@@ -81,6 +81,8 @@ type frameReader struct {
 	reuse          []byte      // body of the last frame that was read with share
 	deadline       time.Time
 	appliedTimeout time.Duration
+
+	header [frameHeaderBytes]byte // of the last frame: length (4 bytes), checksum (4), kind (1)
 }
 
 const readBufferBytes = 32 * kib
@@ -92,7 +94,7 @@ func newFrameReader(conn net.Conn, limit int, timeout time.Duration, received fu
 // next reads the next frame, and checks its length and checksum. With share,
 // the body is in a reused buffer and valid only until the next call.
 func (r *frameReader) next(share bool) (frameKind byte, body []byte, err error) {
-	var header [frameHeaderBytes]byte // length (4 bytes), checksum (4), kind (1)
+	header := &r.header
 	if err := r.fill(header[:]); err != nil {
 		return 0, nil, err
 	}
