@@ -34,6 +34,7 @@ type Corruption struct {
 func (c *Corruption) Error() string {
 	return fmt.Sprintf("the log file %s is damaged at offset %d: %s. Nothing was changed. In a cluster, remove this "+
 		"member and add it again with an empty data directory; restore a single-member cluster from a backup. "+
+		"Without a backup, \"holdfast snapshot export --without-log\" saves what the store has. "+
 		"\"holdfast inspect wal\" shows what is left, and its --cut, as the last resort, drops everything from there on",
 		c.File, c.Offset, c.Reason)
 }

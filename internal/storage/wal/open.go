@@ -94,6 +94,9 @@ func Open(fs vfs.FS, dir string, id ident.Identity, w Witness, o Options) (_ *Lo
 	if err := l.cleanup(have, older); err != nil {
 		return nil, fmt.Errorf("clean up the log directory %s: %w", dir, err)
 	}
+	if err := l.sealRecovered(); err != nil {
+		return nil, fmt.Errorf("seal the log segment before %s: %w", l.tail.path, err)
+	}
 	if err := l.syncRecovered(trailing); err != nil {
 		return nil, fmt.Errorf("make the recovered log in %s durable: %w", dir, err)
 	}
@@ -170,7 +173,7 @@ func staleSegments(segments []*segment) int {
 func (l *Log) recover(w Witness) (trailing trailingData, err error) {
 	l.mu.start = l.mu.segments[0].start
 	for i, s := range l.mu.segments {
-		l.tail = s
+		l.tail, s.overwrites = s, s.start.Index < l.last().Index
 		if l.end, trailing, err = l.readSegment(i, func(scannedRecord) {}); err != nil {
 			return trailingData{}, err
 		}

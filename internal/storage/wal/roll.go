@@ -128,11 +128,9 @@ func (l *Log) roll(h header, recordBytes int64) error {
 	if err != nil {
 		return l.fail(fmt.Sprintf("begin log segment %016x", h.sequence), err)
 	}
-	// There is no seal if the new segment overwrites entries, because Open may remove that segment again (tailIsVoid).
-	if l.end+sealSize <= l.tail.size && h.start.Index >= l.last().Index {
-		if err := l.sealTail(); err != nil {
-			return l.fail("seal "+l.tail.path, errors.Join(err, s.file.Close()))
-		}
+	s.overwrites = h.start.Index < l.last().Index
+	if err := l.writeSeal(l.tail.file, l.tail, l.end, s); err != nil {
+		return l.fail("seal "+l.tail.path, errors.Join(err, s.file.Close()))
 	}
 	if len(l.spares) > 0 && l.spares[0].path == taken.path {
 		l.spares = l.spares[1:]
@@ -145,15 +143,6 @@ func (l *Log) roll(h header, recordBytes int64) error {
 	l.mu.end = s.base + l.end
 	l.mu.Unlock()
 	return nil
-}
-
-// sealTail ends the current segment with its seal. The seal is durable before the next segment gets a record, so that
-// no power cut hides the deletion of that segment.
-func (l *Log) sealTail() error {
-	if _, err := l.tail.file.WriteAt(l.tail.seal(), l.end); err != nil {
-		return err
-	}
-	return l.syncFile(l.tail.file)
 }
 
 // install writes the header to the file at path and renames the file to its final name. Each step

@@ -5,6 +5,9 @@ import (
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+
+	"holdfast/internal/lib/ident"
 )
 
 // TestDeletedSegmentIsMissedAfterAPowerCut deletes the newest segment, which has a synced entry, and drops all that is
@@ -29,6 +32,37 @@ func TestDeletedSegmentIsMissedAfterAPowerCut(t *testing.T) {
 			if _, refused := errors.AsType[*Corruption](err); !refused {
 				t.Errorf("after an entry of %d bytes, idle: %v: got %v, want a corruption", size, idle, err)
 			}
+		}
+	}
+}
+
+// TestOpenWritesAMissingSeal crashes before each file operation of a roll. The log then takes an entry, and loses the
+// segment that has it.
+func TestOpenWritesAMissingSeal(t *testing.T) {
+	disk, rolling := vfs.NewCrashableMem(), false
+	var crashed []*vfs.MemFS
+	l := newLog(t, errorfs.Wrap(disk, errorfs.InjectorFunc(func(errorfs.Op) error {
+		if rolling {
+			crashed = append(crashed, disk.CrashClone(vfs.CrashCloneCfg{}))
+		}
+		return nil
+	})), smallLog)
+	overHalf := int(smallLog.SegmentBytes-headerSize) * 2 / 3
+	must(t, l.Append(entriesOf(1, 1, 1, overHalf), hard(1, 0, 0)))
+	must(t, l.Sync())
+	rolling = true
+	must(t, l.Append(entriesOf(2, 2, 1, overHalf), nil))
+
+	for step, fs := range crashed {
+		l := open(t, fs, ident.Position{}, smallLog)
+		must(t, l.Append(entriesOf(2, 2, 1, overHalf), nil))
+		must(t, l.Sync())
+
+		fs = fs.CrashClone(vfs.CrashCloneCfg{})
+		must(t, fs.Remove(l.tail.path))
+		_, err := Open(fs, testDir, testID, Witness{}, smallLog)
+		if _, refused := errors.AsType[*Corruption](err); !refused {
+			t.Errorf("after a crash at step %d of %d: got %v, want a corruption", step, len(crashed), err)
 		}
 	}
 }
