@@ -84,6 +84,9 @@ func Open(fs vfs.FS, dir string, id ident.Identity, w Witness, o Options) (_ *Lo
 	}
 	if l.tailIsVoid() {
 		path := l.tail.path
+		if err := l.setLastSeal(false); err != nil {
+			return nil, fmt.Errorf("erase the seal of the log segment before %s: %w", path, err)
+		}
 		closeAll(l.mu.segments)
 		l.mu.segments = nil
 		if err := errors.Join(fs.Remove(path), l.syncDir()); err != nil {
@@ -94,7 +97,7 @@ func Open(fs vfs.FS, dir string, id ident.Identity, w Witness, o Options) (_ *Lo
 	if err := l.cleanup(have, older); err != nil {
 		return nil, fmt.Errorf("clean up the log directory %s: %w", dir, err)
 	}
-	if err := l.sealRecovered(); err != nil {
+	if err := l.setLastSeal(true); err != nil { // a crash may have interrupted the last roll
 		return nil, fmt.Errorf("seal the log segment before %s: %w", l.tail.path, err)
 	}
 	if err := l.syncRecovered(trailing); err != nil {
@@ -173,7 +176,7 @@ func staleSegments(segments []*segment) int {
 func (l *Log) recover(w Witness) (trailing trailingData, err error) {
 	l.mu.start = l.mu.segments[0].start
 	for i, s := range l.mu.segments {
-		l.tail, s.overwrites = s, s.start.Index < l.last().Index
+		l.tail = s
 		if l.end, trailing, err = l.readSegment(i, func(scannedRecord) {}); err != nil {
 			return trailingData{}, err
 		}

@@ -6,25 +6,28 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// writeSeal seals the segment s, whose records reach to end, through the writable file f. The name of the next segment
-// must be durable. The seal is durable before that segment gets a record, so that no power cut hides its deletion.
-//
-// There is no seal if the next segment overwrites entries, because Open may remove that segment again (tailIsVoid).
-// And releases up to 0.5.0 may have left no room for one.
-func (l *Log) writeSeal(f vfs.File, s *segment, end int64, next *segment) error {
-	if next.overwrites || end+sealSize > s.size {
-		return nil
+// A segment is sealed only while the name of the next one is durable, so that no crash looks like a deletion. And it is
+// sealed before the next one gets a record, so that no crash hides a deletion.
+
+// writeSeal writes or erases the seal of s, whose records reach to end, through the writable file f, and syncs it.
+func (l *Log) writeSeal(f vfs.File, s *segment, end int64, sealed bool) error {
+	if end+sealSize > s.size {
+		return nil // releases up to 0.5.0 have not always left room
 	}
-	if _, err := f.WriteAt(s.seal(), end); err != nil {
+	b := zeros[:sealSize]
+	if sealed {
+		b = s.seal()
+	}
+	if _, err := f.WriteAt(b, end); err != nil {
 		return err
 	}
 	return l.syncFile(f)
 }
 
-// sealRecovered seals the segment before the last, because a crash may have interrupted the last roll. It does so even
-// if the seal can be read: after a failed sync it may be only in the page cache. The seal replaces no record, because
-// recovery has checked that they end where the last segment's header says.
-func (l *Log) sealRecovered() error {
+// setLastSeal writes or erases the seal of the segment before the last, for Open. It writes even bytes that can be read
+// there: after a failed sync they may be only in the page cache. They replace no record, because recovery has checked
+// that the records end where the last segment's header says.
+func (l *Log) setLastSeal(sealed bool) error {
 	if len(l.mu.segments) < 2 {
 		return nil
 	}
@@ -33,5 +36,5 @@ func (l *Log) sealRecovered() error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(l.writeSeal(f, s, l.tail.previous, l.tail), f.Close())
+	return errors.Join(l.writeSeal(f, s, l.tail.previous, sealed), f.Close())
 }

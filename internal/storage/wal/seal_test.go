@@ -2,6 +2,7 @@ package wal
 
 import (
 	"errors"
+	"math/rand/v2"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -64,5 +65,47 @@ func TestOpenWritesAMissingSeal(t *testing.T) {
 		if _, refused := errors.AsType[*Corruption](err); !refused {
 			t.Errorf("after a crash at step %d of %d: got %v, want a corruption", step, len(crashed), err)
 		}
+	}
+}
+
+// replacingLog returns a log whose last segment was begun for entries that replace others. These are not synced.
+func replacingLog(t *testing.T, fs vfs.FS) *Log {
+	t.Helper()
+	l := newLog(t, fs, smallLog)
+	must(t, l.Append(entriesOf(1, 10, 1, 300), hard(1, 0, 5)))
+	must(t, l.Append(entriesOf(6, 9, 2, 300), nil))
+	if l.tail.start.Index != 5 {
+		t.Fatalf("the last segment starts after entry %d", l.tail.start.Index)
+	}
+	return l
+}
+
+func TestDeletedReplacementIsMissed(t *testing.T) {
+	fs := vfs.NewCrashableMem()
+	l := replacingLog(t, fs)
+	must(t, l.Sync())
+	fs = fs.CrashClone(vfs.CrashCloneCfg{})
+	must(t, fs.Remove(l.tail.path))
+	_, err := Open(fs, testDir, testID, Witness{}, smallLog)
+	if _, refused := errors.AsType[*Corruption](err); !refused {
+		t.Errorf("got %v, want a corruption", err)
+	}
+}
+
+// Open removes a segment that has lost all of its replacing entries. No crash meanwhile makes it look deleted.
+func TestCrashWhileAVoidSegmentIsRemoved(t *testing.T) {
+	disk := vfs.NewCrashableMem()
+	replacingLog(t, disk)
+	disk = disk.CrashClone(vfs.CrashCloneCfg{})
+	var crashed []*vfs.MemFS
+	r := rand.New(rand.NewPCG(1, 1))
+	open(t, errorfs.Wrap(disk, errorfs.InjectorFunc(func(errorfs.Op) error {
+		for _, kept := range []int{0, 50, 100} {
+			crashed = append(crashed, disk.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: kept, RNG: r}))
+		}
+		return nil
+	})), ident.Position{}, smallLog)
+	for _, fs := range crashed {
+		sameEntries(t, all(t, open(t, fs, ident.Position{}, smallLog)), entriesOf(1, 10, 1, 300))
 	}
 }

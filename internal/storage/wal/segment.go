@@ -40,8 +40,7 @@ type segment struct {
 	aead cipher.AEAD // nil in a plain log, and for Inspect and Cut
 	base int64       // added to offsets in this segment, so that positions ascend through the whole log
 
-	written    int64 // the blocks up to this offset need no zeros; see zeroAhead
-	overwrites bool  // it starts below the last entry of the segments before it
+	written int64 // the blocks up to this offset need no zeros; see zeroAhead
 
 	// Guarded by Log.mu.
 	pins    int  // readers that use the file
