@@ -83,7 +83,8 @@ type Log struct {
 	sealed       []byte // buffer for the encrypted data of an entry
 	sealedHead   []byte // buffer for what is authenticated with it
 
-	syncsWithoutZeros int // see syncsAfterLarge
+	syncsWithoutZeros int  // see syncsAfterLarge
+	sealAfterSync     bool // the segment before tail gets its seal once tail has a durable record
 
 	mu struct {
 		sync.Mutex
@@ -286,6 +287,12 @@ func (l *Log) Sync() error {
 		return l.fail("sync the log segment "+l.tail.path, err)
 	}
 	l.synced = l.end
+	if l.sealAfterSync {
+		if err := l.setLastSeal(true); err != nil {
+			return l.fail("seal the log segment before "+l.tail.path, err)
+		}
+		l.sealAfterSync = false
+	}
 	return nil
 }
 

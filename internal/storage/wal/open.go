@@ -84,6 +84,7 @@ func Open(fs vfs.FS, dir string, id ident.Identity, w Witness, o Options) (_ *Lo
 	}
 	if l.tailIsVoid() {
 		path := l.tail.path
+		// There is a seal if the records were durable, and damage or a cut has removed them.
 		if err := l.setLastSeal(false); err != nil {
 			return nil, fmt.Errorf("erase the seal of the log segment before %s: %w", path, err)
 		}
@@ -96,9 +97,6 @@ func Open(fs vfs.FS, dir string, id ident.Identity, w Witness, o Options) (_ *Lo
 	}
 	if err := l.cleanup(have, older); err != nil {
 		return nil, fmt.Errorf("clean up the log directory %s: %w", dir, err)
-	}
-	if err := l.setLastSeal(true); err != nil { // a crash may have interrupted the last roll
-		return nil, fmt.Errorf("seal the log segment before %s: %w", l.tail.path, err)
 	}
 	if err := l.syncRecovered(trailing); err != nil {
 		return nil, fmt.Errorf("make the recovered log in %s durable: %w", dir, err)
@@ -360,6 +358,9 @@ func (l *Log) syncRecovered(trailing trailingData) error {
 		}
 	}
 	l.synced = l.end
+	if err := l.setLastSeal(true); err != nil { // a crash may have come before the seal
+		return fmt.Errorf("seal the log segment before %s: %w", l.tail.path, err)
+	}
 	// Zeros, or the old contents of a reused file, are no torn write.
 	if !trailing.currentUse && (trailing.zero || l.tail.recycled) {
 		return nil

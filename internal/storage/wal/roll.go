@@ -128,7 +128,9 @@ func (l *Log) roll(h header, recordBytes int64) error {
 	if err != nil {
 		return l.fail(fmt.Sprintf("begin log segment %016x", h.sequence), err)
 	}
-	if err := l.writeSeal(l.tail.file, l.tail, l.end, true); err != nil {
+	if overwrites := !h.begins && h.start.Index < l.LastIndex(); overwrites {
+		l.sealAfterSync = true
+	} else if err := l.writeSeal(l.tail.file, l.tail, l.end, true); err != nil {
 		return l.fail("seal "+l.tail.path, errors.Join(err, s.file.Close()))
 	}
 	if len(l.spares) > 0 && l.spares[0].path == taken.path {

@@ -6,8 +6,11 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// A segment is sealed only while the name of the next one is durable, so that no crash looks like a deletion. And it is
-// sealed before the next one gets a record, so that no crash hides a deletion.
+// A segment is sealed as soon as no crash can make the next one disappear, so that no crash looks like a deletion. And
+// it is sealed before a record of the next one is reported as durable, so that no crash hides a deletion.
+//
+// A segment that overwrites entries can disappear until it has a durable record (tailIsVoid). Releases up to 0.5.0
+// remove it without erasing the seal before it, so an earlier seal would break a rollback after a crash.
 
 // writeSeal writes or erases the seal of s, whose records reach to end, through the writable file f, and syncs it.
 func (l *Log) writeSeal(f vfs.File, s *segment, end int64, sealed bool) error {
@@ -24,14 +27,17 @@ func (l *Log) writeSeal(f vfs.File, s *segment, end int64, sealed bool) error {
 	return l.syncFile(f)
 }
 
-// setLastSeal writes or erases the seal of the segment before the last, for Open. It writes even bytes that can be read
-// there: after a failed sync they may be only in the page cache. They replace no record, because recovery has checked
-// that the records end where the last segment's header says.
+// setLastSeal writes or erases the seal of the segment before the last. It writes even bytes that can be read there:
+// after a failed sync they may be only in the page cache. They replace no record, because the records end where the
+// last segment's header says; recovery checks that.
 func (l *Log) setLastSeal(sealed bool) error {
-	if len(l.mu.segments) < 2 {
+	l.mu.Lock()
+	segments := l.mu.segments
+	l.mu.Unlock()
+	if len(segments) < 2 {
 		return nil
 	}
-	s := l.mu.segments[len(l.mu.segments)-2]
+	s := segments[len(segments)-2]
 	f, err := l.fs.OpenReadWrite(s.path, category)
 	if err != nil {
 		return err

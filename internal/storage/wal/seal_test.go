@@ -92,10 +92,48 @@ func TestDeletedReplacementIsMissed(t *testing.T) {
 	}
 }
 
+// Releases up to 0.5.0 remove a segment that has lost all of its replacing entries, and erase no seal. So no power cut
+// may leave a seal before such a segment: neither in the first sync, nor in a start that follows a kill.
+func TestNoSealBeforeAVoidSegment(t *testing.T) {
+	for _, killed := range []bool{false, true} {
+		disk, recording := vfs.NewCrashableMem(), false
+		var crashed []*vfs.MemFS
+		recorded := errorfs.Wrap(disk, errorfs.InjectorFunc(func(errorfs.Op) error {
+			if recording {
+				crashed = append(crashed, disk.CrashClone(vfs.CrashCloneCfg{}))
+			}
+			return nil
+		}))
+		l := replacingLog(t, recorded)
+		recording = true
+		if killed {
+			open(t, recorded, ident.Position{}, smallLog)
+		} else {
+			must(t, l.Sync())
+		}
+		recording = false
+
+		void := 0
+		for step, fs := range crashed {
+			if open(t, fs.CrashClone(vfs.CrashCloneCfg{}), ident.Position{}, smallLog).LastIndex() == l.LastIndex() {
+				continue // the replacing entries are durable
+			}
+			void++
+			must(t, fs.Remove(l.tail.path))
+			if _, err := Open(fs, testDir, testID, Witness{}, smallLog); err != nil {
+				t.Errorf("killed: %v, power cut at step %d: %v", killed, step, err)
+			}
+		}
+		if void == 0 {
+			t.Errorf("killed: %v: no power cut has lost the replacing entries", killed)
+		}
+	}
+}
+
 // Open removes a segment that has lost all of its replacing entries. No crash meanwhile makes it look deleted.
 func TestCrashWhileAVoidSegmentIsRemoved(t *testing.T) {
 	disk := vfs.NewCrashableMem()
-	replacingLog(t, disk)
+	must(t, replacingLog(t, disk).setLastSeal(true)) // as if the entries were lost after their sync
 	disk = disk.CrashClone(vfs.CrashCloneCfg{})
 	var crashed []*vfs.MemFS
 	r := rand.New(rand.NewPCG(1, 1))
