@@ -72,6 +72,7 @@ type Replica struct {
 	logger  raft.Logger
 
 	work        []Work // for Next, oldest first
+	workTaken   int    // the number of pieces of work that Next has returned already
 	reads       []Read
 	state       State
 	singleVoter bool // the configuration has a single voter, not necessarily this member
@@ -202,8 +203,12 @@ func (r *Replica) Next() (Work, bool) {
 		}
 		r.queueReady(r.raw.Ready())
 	}
-	w := r.work[0]
-	r.work = slices.Delete(r.work, 0, 1) // keeps the capacity
+	w := r.work[r.workTaken]
+	r.work[r.workTaken] = nil
+	r.workTaken++
+	if r.workTaken == len(r.work) {
+		r.work, r.workTaken = r.work[:0], 0
+	}
 	return w, true
 }
 
