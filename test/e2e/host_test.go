@@ -61,6 +61,8 @@ func TestCleanUpJobIntegration(t *testing.T) {
 	export := exec.Command(servertest.Binary(t), "snapshot", "export", "--without-log", s.DataDir(), filepath.Join(t.TempDir(), "s"))
 	if said, err := export.CombinedOutput(); err != nil || !strings.Contains(string(said), fmt.Sprintf("revision %d ", revision)) {
 		t.Errorf("the export lacks revision %d: %s", revision, said)
+	} else if !strings.Contains(string(said), "lacks its latest writes") {
+		t.Errorf("the export does not warn of missing writes: %s", said)
 	}
 	_ = s.Wait(time.Minute) // it has failed
 }

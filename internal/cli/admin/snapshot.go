@@ -81,6 +81,10 @@ func snapshotExportCommand() *cobra.Command {
 			if progress.End(); err != nil {
 				return err
 			}
+			if withoutLog {
+				fmt.Fprintln(cmd.ErrOrStderr(),
+					"The log was not read. If the member was killed, the snapshot lacks its latest writes.")
+			}
 			if s.Members > 1 {
 				fmt.Fprintf(cmd.ErrOrStderr(), "This is one of %d members, and its log ends with entry %d of term %d. The others may have later writes: of a majority of "+
 					"the members, use the one with the highest term, and then the highest entry.\n", s.Members, s.Last.Index, s.Last.Term)
