@@ -288,7 +288,7 @@ func (l *Log) Sync() error {
 	}
 	l.synced = l.end
 	if l.sealAfterSync {
-		if err := l.setLastSeal(true); err != nil {
+		if err := l.sealBeforeTail(); err != nil {
 			return l.fail("seal the log segment before "+l.tail.path, err)
 		}
 		l.sealAfterSync = false

@@ -82,12 +82,8 @@ func Open(fs vfs.FS, dir string, id ident.Identity, w Witness, o Options) (_ *Lo
 	if err != nil {
 		return nil, err
 	}
-	if l.tailIsVoid() {
+	if l.isVoid(l.tail) {
 		path := l.tail.path
-		// There is a seal if the records were durable, and damage or a cut has removed them.
-		if err := l.setLastSeal(false); err != nil {
-			return nil, fmt.Errorf("erase the seal of the log segment before %s: %w", path, err)
-		}
 		closeAll(l.mu.segments)
 		l.mu.segments = nil
 		if err := errors.Join(fs.Remove(path), l.syncDir()); err != nil {
@@ -112,11 +108,11 @@ func Open(fs vfs.FS, dir string, id ident.Identity, w Witness, o Options) (_ *Lo
 	return l, nil
 }
 
-// tailIsVoid reports whether the last segment was created for entries that overwrite a conflicting suffix, and
-// a crash has lost all of them. The old suffix is then still in earlier segments, with indexes above the start
-// of this one. So the segment must be removed.
-func (l *Log) tailIsVoid() bool {
-	return !l.tail.begins && l.dataEnd == headerSize && l.tail.start.Index < l.last().Index
+// isVoid reports whether s, which recovery has just read, was created for entries that overwrite a conflicting suffix,
+// and has none of them. The old suffix is then still in earlier segments, with indexes above the start of s. So a last
+// segment that a crash has left void must be removed.
+func (l *Log) isVoid(s *segment) bool {
+	return !s.begins && l.dataEnd == headerSize && s.start.Index < l.last().Index
 }
 
 // openSegments opens the segments of the log, from the newest to the oldest or to one that begins the log. It returns
@@ -184,8 +180,8 @@ func (l *Log) recover(w Witness) (trailing trailingData, err error) {
 }
 
 // readSegment indexes the i-th segment, after those before it, and calls visit for each record. It returns the end of
-// the valid records and, for the last segment, what follows them. The error is a *Corruption if the next header or a
-// later record shows that more was synced.
+// the valid records and, for the last segment, what follows them. The error is a *Corruption if the next header, a
+// seal or a later record shows that more was synced.
 func (l *Log) readSegment(i int, visit func(scannedRecord)) (end int64, trailing trailingData, err error) {
 	s, limit, last := l.mu.segments[i], l.mu.segments[i].size, i == len(l.mu.segments)-1
 	if !last {
@@ -218,11 +214,17 @@ func (l *Log) readSegment(i int, visit func(scannedRecord)) (end int64, trailing
 		}
 		return end, trailing, err
 	}
-	next := make([]byte, min(sealSize, s.size-end))
-	if err := readFull(s.file, next, end); err != nil {
-		return end, trailing, wrapSegmentError(s, err)
-	} else if slices.Equal(next, s.seal()) {
+	if sealed, err := s.hasSeal(end); err != nil {
+		return end, trailing, err
+	} else if sealed {
 		return end, trailingData{sealed: true}, &Corruption{s.path, end, "the log goes on in " + segmentName(s.sequence+1) + ", which is missing"}
+	}
+	if i > 0 && l.isVoid(s) {
+		if sealed, err := l.mu.segments[i-1].hasSeal(s.previous); err != nil {
+			return end, trailing, err
+		} else if sealed {
+			return end, trailing, &Corruption{s.path, end, reason + ", and a seal says that this was synced"}
+		}
 	}
 	if trailing, err = sc.searchTrailing(end, nil); err != nil {
 		return end, trailing, wrapSegmentError(s, err)
@@ -358,7 +360,7 @@ func (l *Log) syncRecovered(trailing trailingData) error {
 		}
 	}
 	l.synced = l.end
-	if err := l.setLastSeal(true); err != nil { // a crash may have come before the seal
+	if err := l.sealBeforeTail(); err != nil { // a crash may have come before the seal
 		return fmt.Errorf("seal the log segment before %s: %w", l.tail.path, err)
 	}
 	// Zeros, or the old contents of a reused file, are no torn write.

@@ -130,7 +130,7 @@ func (l *Log) roll(h header, recordBytes int64) error {
 	}
 	if overwrites := !h.begins && h.start.Index < l.LastIndex(); overwrites {
 		l.sealAfterSync = true
-	} else if err := l.writeSeal(l.tail.file, l.tail, l.end, true); err != nil {
+	} else if err := l.writeSeal(l.tail.file, l.tail, l.end); err != nil {
 		return l.fail("seal "+l.tail.path, errors.Join(err, s.file.Close()))
 	}
 	if len(l.spares) > 0 && l.spares[0].path == taken.path {

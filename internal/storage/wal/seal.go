@@ -2,6 +2,7 @@ package wal
 
 import (
 	"errors"
+	"slices"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
@@ -9,28 +10,24 @@ import (
 // A segment is sealed as soon as no crash can make the next one disappear, so that no crash looks like a deletion. And
 // it is sealed before a record of the next one is reported as durable, so that no crash hides a deletion.
 //
-// A segment that overwrites entries can disappear until it has a durable record (tailIsVoid). Releases up to 0.5.0
-// remove it without erasing the seal before it, so an earlier seal would break a rollback after a crash.
+// A segment that overwrites entries can disappear until it has a durable record (isVoid). So the seal before it also
+// proves that it has had one.
 
-// writeSeal writes or erases the seal of s, whose records reach to end, through the writable file f, and syncs it.
-func (l *Log) writeSeal(f vfs.File, s *segment, end int64, sealed bool) error {
+// writeSeal writes the seal of s, whose records reach to end, through the writable file f, and syncs it.
+func (l *Log) writeSeal(f vfs.File, s *segment, end int64) error {
 	if end+sealSize > s.size {
 		return nil // releases up to 0.5.0 have not always left room
 	}
-	b := zeros[:sealSize]
-	if sealed {
-		b = s.seal()
-	}
-	if _, err := f.WriteAt(b, end); err != nil {
+	if _, err := f.WriteAt(s.seal(), end); err != nil {
 		return err
 	}
 	return l.syncFile(f)
 }
 
-// setLastSeal writes or erases the seal of the segment before the last. It writes even bytes that can be read there:
-// after a failed sync they may be only in the page cache. They replace no record, because the records end where the
-// last segment's header says; recovery checks that.
-func (l *Log) setLastSeal(sealed bool) error {
+// sealBeforeTail seals the segment before the last. It does so even if the seal can be read: after a failed sync it may
+// be only in the page cache. The seal replaces no record, because the records end where the last segment's header says;
+// recovery checks that.
+func (l *Log) sealBeforeTail() error {
 	l.mu.Lock()
 	segments := l.mu.segments
 	l.mu.Unlock()
@@ -42,5 +39,14 @@ func (l *Log) setLastSeal(sealed bool) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(l.writeSeal(f, s, l.tail.previous, sealed), f.Close())
+	return errors.Join(l.writeSeal(f, s, l.tail.previous), f.Close())
+}
+
+// hasSeal reports whether the seal of s follows its records, which reach to end.
+func (s *segment) hasSeal(end int64) (bool, error) {
+	next := make([]byte, min(sealSize, s.size-end))
+	if err := readFull(s.file, next, end); err != nil {
+		return false, wrapSegmentError(s, err)
+	}
+	return slices.Equal(next, s.seal()), nil
 }

@@ -92,7 +92,23 @@ func TestDeletedReplacementIsMissed(t *testing.T) {
 	}
 }
 
-// Releases up to 0.5.0 remove a segment that has lost all of its replacing entries, and erase no seal. So no power cut
+// A segment that loses all of its replacing entries after their sync is damaged. A cut makes the log usable again.
+func TestEmptiedReplacementIsRefused(t *testing.T) {
+	fs := vfs.NewMem()
+	l := replacingLog(t, fs)
+	must(t, l.Sync())
+	must(t, fill(l.tail.file, headerSize, l.tail.size))
+	_, err := Open(fs, testDir, testID, Witness{}, smallLog)
+	if _, refused := errors.AsType[*Corruption](err); !refused {
+		t.Fatalf("got %v, want a corruption", err)
+	}
+	loss, err := PlanCut(fs, testDir)
+	must(t, err)
+	must(t, Cut(fs, testDir, loss))
+	sameEntries(t, all(t, open(t, fs, ident.Position{}, smallLog)), entriesOf(1, 10, 1, 300))
+}
+
+// Releases up to 0.5.0 remove a segment that has lost all of its replacing entries, even behind a seal. So no power cut
 // may leave a seal before such a segment: neither in the first sync, nor in a start that follows a kill.
 func TestNoSealBeforeAVoidSegment(t *testing.T) {
 	for _, killed := range []bool{false, true} {
@@ -133,7 +149,7 @@ func TestNoSealBeforeAVoidSegment(t *testing.T) {
 // Open removes a segment that has lost all of its replacing entries. No crash meanwhile makes it look deleted.
 func TestCrashWhileAVoidSegmentIsRemoved(t *testing.T) {
 	disk := vfs.NewCrashableMem()
-	must(t, replacingLog(t, disk).setLastSeal(true)) // as if the entries were lost after their sync
+	replacingLog(t, disk)
 	disk = disk.CrashClone(vfs.CrashCloneCfg{})
 	var crashed []*vfs.MemFS
 	r := rand.New(rand.NewPCG(1, 1))
