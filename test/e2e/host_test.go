@@ -57,6 +57,10 @@ func TestCleanUpJobIntegration(t *testing.T) {
 	revision := servertest.Revision(t, servertest.Client(t, s.Endpoint()))
 	clean(func(name string) error { return os.Truncate(name, 0) }, "*/*.log")
 	servertest.WaitFor(t, "the member stops", func() bool { return !s.Alive() })
+	withLog := exec.Command(servertest.Binary(t), "snapshot", "export", s.DataDir(), filepath.Join(t.TempDir(), "s"))
+	if said, err := withLog.CombinedOutput(); err == nil || !strings.Contains(string(said), "log file "+s.DataDir()) {
+		t.Errorf("the export does not name the damaged file: %s", said)
+	}
 	clean(os.RemoveAll, "log")
 	export := exec.Command(servertest.Binary(t), "snapshot", "export", "--without-log", s.DataDir(), filepath.Join(t.TempDir(), "s"))
 	if said, err := export.CombinedOutput(); err != nil || !strings.Contains(string(said), fmt.Sprintf("revision %d ", revision)) {

@@ -85,7 +85,10 @@ func snapshotExportCommand() *cobra.Command {
 				fmt.Fprintln(cmd.ErrOrStderr(),
 					"The log was not read. If the member was killed, the snapshot lacks its latest writes.")
 			}
-			if s.Members > 1 {
+			if s.Members > 1 && withoutLog {
+				fmt.Fprintf(cmd.ErrOrStderr(), "This is one of %d members, and its store ends with entry %d. "+
+					"The others may have later writes.\n", s.Members, s.Last.Index)
+			} else if s.Members > 1 {
 				fmt.Fprintf(cmd.ErrOrStderr(), "This is one of %d members, and its log ends with entry %d of term %d. The others may have later writes: of a majority of "+
 					"the members, use the one with the highest term, and then the highest entry.\n", s.Members, s.Last.Index, s.Last.Term)
 			}

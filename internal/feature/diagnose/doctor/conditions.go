@@ -211,7 +211,10 @@ var directoryConditions = []Condition{
 	{"directory-incomplete", Error, "{path} is not complete: {cause}",
 		"Copy the missing files from the original directory, or restore the member from a backup."},
 	{"log-damaged", Error, "The log is damaged: {damage}.",
-		"Remove the member from its cluster and let it join again, or restore it from a backup; \"holdfast inspect wal --cut --data-dir={path}\" shows what would be lost by cutting the log, which is the last resort."},
+		"If a file of the log was moved, put it back. " +
+			"Otherwise remove the member from its cluster and let it join again, or restore it from a backup; " +
+			"\"holdfast inspect wal --cut --data-dir={path}\" shows what would be lost by cutting the log, " +
+			"which is the last resort."},
 	{"log-of-another", Error, "The log does not continue the store: {cause}.",
 		"The two were copied at different times: restore both from the same copy, or let the member join again."},
 	{"table-damaged", Error, "The store is damaged: {damage}.",

@@ -82,7 +82,12 @@ func (s *Stopped) export(ctx context.Context, d *datadir.Dir, scratch string, wi
 		return errors.New("this member has not received the data of its cluster yet: use another member")
 	}
 	if !withoutLog {
-		if err := applyRest(ctx, m, d, filepath.Join(scratch, "log")); err != nil {
+		err := applyRest(ctx, m, d, filepath.Join(scratch, "log"))
+		if damage, ok := errors.AsType[*wal.Corruption](err); ok {
+			// The operator needs the name of the original file, not that of the copy.
+			damage.File = filepath.Join(d.LogDir(), filepath.Base(damage.File))
+			return damage
+		} else if err != nil {
 			return fmt.Errorf("%w; if the log is lost, --without-log exports what the store has", err)
 		}
 	}
