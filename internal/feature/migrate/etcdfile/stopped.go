@@ -87,7 +87,11 @@ func (s *Stopped) export(ctx context.Context, d *datadir.Dir, scratch string, wi
 			// The operator needs the name of the original file, not that of the copy.
 			damage.File = filepath.Join(d.LogDir(), filepath.Base(damage.File))
 			return damage
-		} else if err != nil {
+		}
+		if errors.Is(err, wal.ErrNoLog) {
+			err = fmt.Errorf("%w in %s", wal.ErrNoLog, d.LogDir())
+		}
+		if err != nil {
 			return fmt.Errorf("%w; if the log is lost, --without-log exports what the store has", err)
 		}
 	}
