@@ -137,7 +137,7 @@ type Config struct {
 	MemoryMlock bool
 	// SocketReusePort sets SO_REUSEPORT on listening sockets.
 	SocketReusePort bool
-	// RaftReadTimeout is how long another member may take to answer a probe, and RaftWriteTimeout how long it may take
+	// RaftReadTimeout is how long another member may answer no probe, and RaftWriteTimeout how long it may take
 	// to read a MiB, before the connection is closed. Both are at least 100 ms.
 	RaftReadTimeout, RaftWriteTimeout time.Duration
 	// AutoCompactionMode, AutoCompactionRetention and AutoCompactionRetentionRevisions are the

@@ -53,7 +53,7 @@ func (c *Config) memberSettings() []Setting {
 			help("Listen at TCP ports that connections of an earlier process still occupy (SO_REUSEADDR).").
 			noEffect("it is always on"),
 		duration(&c.RaftReadTimeout, "raft-read-timeout", "5s").lasting(100*time.Millisecond, time.Hour).
-			help("How long another member may take to answer a probe before the connection to it is closed."),
+			help("How long another member may go without answering a probe before the connection to it is closed."),
 		duration(&c.RaftWriteTimeout, "raft-write-timeout", "5s").lasting(100*time.Millisecond, time.Hour).
 			help("How long another member may take to read a MiB before the connection to it is closed."),
 		milliseconds(&c.HeartbeatInterval, "heartbeat-interval", "100").between(1, 10_000).

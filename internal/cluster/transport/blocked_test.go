@@ -71,7 +71,7 @@ func slowestRoundTrip(t *testing.T, p *peer) time.Duration {
 	return 0
 }
 
-// A connection whose packets are dropped is replaced about 6 s after its last answer. A follower has no leader
+// A connection whose packets are dropped is replaced about 5 s after its last answer. A follower has no leader
 // meanwhile, and a lease of 10 s has little more than that left when its renewal is due.
 func TestSilentConnectionIsReplaced(t *testing.T) {
 	for _, c := range []struct {
@@ -80,9 +80,9 @@ func TestSilentConnectionIsReplaced(t *testing.T) {
 		dialTime time.Duration
 		within   time.Duration // without the peer's wait for the old connection
 	}{
-		{"the peer's port is blocked", true, 0, 6250 * time.Millisecond},
-		{"only the connection is lost", false, 0, 6050 * time.Millisecond},
-		{"all connections are lost, and dials are slow", false, 400 * time.Millisecond, 6450 * time.Millisecond},
+		{"the peer's port is blocked", true, 0, 5250 * time.Millisecond},
+		{"only the connection is lost", false, 0, 5050 * time.Millisecond},
+		{"all connections are lost, and dials are slow", false, 400 * time.Millisecond, 5450 * time.Millisecond},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			memnet.Virtual(t, func(t *testing.T) {
@@ -118,4 +118,47 @@ func TestSilentConnectionIsReplaced(t *testing.T) {
 			})
 		})
 	}
+}
+
+// lateConn calls wait after each read.
+type lateConn struct {
+	net.Conn
+	wait func()
+}
+
+func (c lateConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	if err == nil {
+		c.wait()
+	}
+	return n, err
+}
+
+// A connection is kept as long as its answers are at most 5 s apart, however late each one is.
+func TestSlowConnectionIsKept(t *testing.T) {
+	memnet.Virtual(t, func(t *testing.T) {
+		var delay, dials atomic.Int64
+		a := start(t, 1, func(c *Config, _ *member) {
+			c.Limits = Limits{} // the defaults
+			dial := c.Dial
+			c.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
+				dials.Add(1)
+				conn, err := dial(ctx, network, address)
+				if err != nil {
+					return nil, err
+				}
+				return lateConn{conn, func() { time.Sleep(time.Duration(delay.Load()) * time.Millisecond) }}, nil
+			}
+		})
+		acquaint(a, start(t, 2, new(firewall).install))
+		time.Sleep(10500 * time.Millisecond)
+		before := dials.Load()
+		for _, milliseconds := range []int64{3900, 4800, 0} {
+			delay.Store(milliseconds)
+			time.Sleep(20 * time.Second)
+			if n := dials.Load() - before; n > 0 {
+				t.Fatalf("%d new connections with a round trip of %d ms", n, milliseconds)
+			}
+		}
+	})
 }

@@ -208,6 +208,9 @@ func (l *link) write(ctx context.Context, conn net.Conn, broken <-chan struct{},
 	var buffer []byte
 	numbers := rand.Uint64() // random, so that a peer cannot answer a probe in advance
 	due := true
+	// silent is the time from the last answer to the pending probe, and counts toward the timeout. It is about one
+	// interval after a prompt answer. After a slow one it counts as none, so that a slow link has the whole timeout.
+	var silent, silentAtNext time.Duration
 	for {
 		buffer = buffer[:0]
 		if due {
@@ -216,8 +219,11 @@ func (l *link) write(ctx context.Context, conn net.Conn, broken <-chan struct{},
 				numbers++
 				pending.Store(&probe{numbers, time.Now()})
 				buffer = append(buffer, numbersFrame(frameProbe, numbers)...)
-			} else if time.Since(p.sent) > timeout {
+				silent, silentAtNext = silentAtNext, limits.ProbeInterval
+			} else if silent+time.Since(p.sent) > timeout {
 				return errDead
+			} else {
+				silentAtNext = 0
 			}
 		}
 		head := len(buffer)
