@@ -48,7 +48,7 @@ func (r *Replica) Receive(m *raftpb.Message) error {
 	}
 	delete(r.gone, m.GetFrom())
 	r.noteSender(m)
-	if r.dropsCampaign(m) || r.holdsVote(m) || r.answersRead(m) {
+	if r.dropsCampaign(m) || r.holdsVote(m) || r.answersRead(m) || r.tellsOnlyOwnTerm(m) {
 		return nil
 	}
 	err := r.raw.Step(m)
@@ -59,6 +59,14 @@ func (r *Replica) Receive(m *raftpb.Message) error {
 		return fmt.Errorf("take %v from member %v: %w", m.GetType(), ident.MemberID(m.GetFrom()), err)
 	}
 	return nil
+}
+
+// tellsOnlyOwnTerm reports whether m answers a message of an earlier term with the term that this member has by now.
+// Such an answer has no index. If this member leads again, raft would conclude that the sender's log is empty, and
+// send a snapshot. No real acknowledgement has the index 0, because the first state of every cluster has the index 1.
+func (r *Replica) tellsOnlyOwnTerm(m *raftpb.Message) bool {
+	return m.GetType() == raftpb.MsgAppResp && m.GetIndex() == 0 && !m.GetReject() &&
+		m.GetTerm() == r.raw.BasicStatus().GetTerm()
 }
 
 // validEntries reports whether the entries of a message are consecutive, and whether their terms never
