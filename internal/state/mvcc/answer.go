@@ -103,6 +103,7 @@ type query struct {
 	backward bool // the scan goes from the last key to the first
 	rereads  bool // a sorted answer reads its rows twice, because a copy of them would not fit beside it
 	alloc    *allocator
+	sample   *rowSample // nil until estimateUncounted needs it
 
 	// countCache and rangeCounts are nil in a Writer, which reads revisions that are not published.
 	// rangeCounts is also nil for an interval of at most one key.

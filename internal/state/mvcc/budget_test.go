@@ -188,18 +188,23 @@ func TestWaiterGivesUp(t *testing.T) {
 // While large reads have all slots, a read whose keys were never counted gives up early if its interval exceeds the
 // room. Reads that fit are still built, because they would otherwise queue behind the large ones.
 func TestLargeReadsDoNotFillTheRoomInVain(t *testing.T) {
-	const room, keysPerMiB = 8 << 20, 16
+	t.Run("few keys", func(t *testing.T) { testRoomBesideLargeReads(t, 16) })
+	t.Run("many keys", func(t *testing.T) { testRoomBesideLargeReads(t, 3*freeSteps/4) })
+}
+
+func testRoomBesideLargeReads(t *testing.T, keysPerMiB int) {
+	const room = 8 << 20
 	w := newHarness(t, vfs.NewMem(), Options{Budgets: NewBudgets(4 * room)})
 	value := make([]byte, 1<<20/keysPerMiB)
 	for prefix, mebibytes := range map[string]int{"large": 16, "small": 2} {
 		for i := range mebibytes * keysPerMiB {
 			rand.Read(value)
-			w.put(fmt.Sprintf("%s/%03d", prefix, i), string(value))
+			w.put(fmt.Sprintf("%s/%05d", prefix, i), string(value))
 		}
 	}
 	for i := range 16 * keysPerMiB {
 		rand.Read(value)
-		w.put(fmt.Sprintf("rewritten/%03d", i%keysPerMiB), string(value))
+		w.put(fmt.Sprintf("rewritten/%05d", i%(3*keysPerMiB/2)), string(value))
 	}
 	if err := w.db.Flush(); err != nil {
 		t.Fatal(err)
@@ -221,7 +226,7 @@ func TestLargeReadsDoNotFillTheRoomInVain(t *testing.T) {
 	for !w.s.scanSlots.full() {
 		w.s.scanSlots.taken <- struct{}{}
 	}
-	for _, limit := range []int64{0, 1000} {
+	for _, limit := range []int64{0, 100_000} {
 		if n, err := keysRead("large", limit); !errors.Is(err, ErrLarge) || n > keysPerMiB {
 			t.Errorf("a read of 16 MiB with the limit %d has ended after %d keys: %v", limit, n, err)
 		}
@@ -230,16 +235,43 @@ func TestLargeReadsDoNotFillTheRoomInVain(t *testing.T) {
 		t.Errorf("an interval of 2 MiB: %v", err)
 	}
 	if _, err := keysRead("rewritten", 0); err != nil {
-		t.Errorf("an interval of 1 MiB with 15 MiB of old versions: %v", err)
+		t.Errorf("an interval of 1.5 MiB with ten times as much in old versions: %v", err)
 	}
-	if _, err := keysRead("large", 2*keysPerMiB); err != nil {
+	if _, err := keysRead("large", 2*int64(keysPerMiB)); err != nil {
 		t.Errorf("a page of 2 MiB: %v", err)
 	}
 	order = command.OrderDescend
-	for _, limit := range []int64{0, 1000} {
+	for _, limit := range []int64{0, 100_000} {
 		if _, err := keysRead("rewritten", limit); err != nil {
-			t.Errorf("1 MiB with old versions in descending order, with the limit %d: %v", limit, err)
+			t.Errorf("1.5 MiB with old versions in descending order, with the limit %d: %v", limit, err)
 		}
+	}
+}
+
+// Versions that a short list does not see, at the end of its interval, do not make it queue behind large reads.
+func TestShortListBeforeOtherVersionsIsBuilt(t *testing.T) {
+	const room, keys = 4 << 20, 500
+	w := newHarness(t, vfs.NewMem(), Options{Budgets: NewBudgets(4 * room)})
+	value := make([]byte, 2<<10)
+	list := command.Range{Interval: command.NewInterval([]byte("list/"), []byte("list0"))}
+	for i := range 3 * room / len(value) {
+		if i == keys {
+			list.Revision = w.s.Revision()
+		}
+		rand.Read(value)
+		w.put(fmt.Sprintf("list/%05d", i), string(value))
+	}
+	if err := w.db.Flush(); err != nil {
+		t.Fatal(err)
+	}
+	for !w.s.scanSlots.full() {
+		w.s.scanSlots.taken <- struct{}{}
+	}
+
+	a, err := w.s.TryRange(t.Context(), list)
+	defer a.Release()
+	if err != nil || a.Kvs != keys {
+		t.Errorf("the list has %d keys: %v", a.Kvs, err)
 	}
 }
 
