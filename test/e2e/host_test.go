@@ -71,6 +71,30 @@ func TestCleanUpJobIntegration(t *testing.T) {
 	_ = s.Wait(time.Minute) // it has failed
 }
 
+// TestExportAfterLostLogIntegration: the export names the missing log, and warns that other members may have more.
+func TestExportAfterLostLogIntegration(t *testing.T) {
+	members := servertest.StartCluster(t, servertest.Members(t, 3))
+	s := members[0]
+	if _, err := servertest.Client(t, s.Endpoint()).Put(servertest.Within(t), "key", "value"); err != nil {
+		t.Fatal(err)
+	}
+	s.Stop()
+	log := filepath.Join(s.DataDir(), "log")
+	if err := os.RemoveAll(log); err != nil {
+		t.Fatal(err)
+	}
+
+	export := []string{"snapshot", "export", s.DataDir(), filepath.Join(t.TempDir(), "snapshot")}
+	said, err := exec.Command(servertest.Binary(t), export...).CombinedOutput()
+	if err == nil || !strings.Contains(string(said), log) || !strings.Contains(string(said), "--without-log") {
+		t.Errorf("the export does not name the missing log and the flag: %s", said)
+	}
+	said, err = exec.Command(servertest.Binary(t), append(export, "--without-log")...).CombinedOutput()
+	if err != nil || !strings.Contains(string(said), "one of 3 members, and its store ends with entry") {
+		t.Errorf("the export does not warn that the others may have more: %v: %s", err, said)
+	}
+}
+
 // TestReadOnlyVolumeIntegration: the tools read a read-only volume, unless a member writes to it through another mount.
 func TestReadOnlyVolumeIntegration(t *testing.T) {
 	s := servertest.Start(t)
