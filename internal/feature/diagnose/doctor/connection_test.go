@@ -256,6 +256,10 @@ func TestAdviceFitsTheCause(t *testing.T) {
 	noSpace := func(o *holdfastpb.OverviewResponse) {
 		o.Alarms = append(o.Alarms, &holdfastpb.OverviewAlarm{Member: 1, Type: int32(pb.AlarmType_NOSPACE)})
 	}
+	steps := fmt.Sprint(summary(1, "holdfast_live_bytes 1e9", noSpace).Verdict.Steps)
+	if !strings.Contains(steps, "delete keys") {
+		t.Errorf("no step helps if live keys fill the disk: %s", steps)
+	}
 	if v := summary(1, "holdfast_live_bytes 1e9", noSpace).Verdict; v.Next != "holdfast compaction 77" || !strings.Contains(fmt.Sprint(v.Steps), "--auto-compaction-retention") {
 		t.Errorf("for a disk full of history: %+v", v)
 	}

@@ -85,7 +85,8 @@ const (
 		"Unless somebody has raised it to stop writes, clear it: \"holdfast alarm disarm\"."
 	adviceHasSpace = "The member has space now, so the alarm clears itself within a minute."
 	adviceHistory  = "The keys and values take {live}; the rest of the store is history. Discard it up to the current revision: " +
-		"\"holdfast compaction {revision}\"." + adviceAlarmClears + " If it stays, enlarge the disk."
+		"\"holdfast compaction {revision}\"." + adviceAlarmClears +
+		" If it stays, delete keys and compact again, or enlarge the disk."
 	adviceRetention = "\nTo prevent this, set --auto-compaction-retention=1h on every member. " +
 		"For Kubernetes, leave it at 0 and shorten kube-apiserver's --etcd-compaction-interval."
 
