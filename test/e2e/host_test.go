@@ -80,8 +80,11 @@ func TestExportAfterLostLogIntegration(t *testing.T) {
 	}
 	s.Stop()
 	log := filepath.Join(s.DataDir(), "log")
-	if err := os.RemoveAll(log); err != nil {
-		t.Fatal(err)
+	segments, _ := filepath.Glob(filepath.Join(log, "*.log"))
+	for _, segment := range segments {
+		if err := os.Rename(segment, segment+".1"); err != nil { // as logrotate does
+			t.Fatal(err)
+		}
 	}
 
 	export := []string{"snapshot", "export", s.DataDir(), filepath.Join(t.TempDir(), "snapshot")}
