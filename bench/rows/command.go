@@ -89,7 +89,7 @@ type settings struct {
 	rows    string
 	short   bool
 	json    bool
-	repeats int
+	repeats int // 0 leaves it to repeatsOf
 	dir     string
 	binary  string
 	with    string
@@ -116,7 +116,8 @@ func parse(args []string) (settings, error) {
 			strings.Join(rowNames(), ", "))
 	flags.BoolVar(&s.short, "short", false, "little work, in about three minutes: ratios are worth something, single figures little")
 	flags.BoolVar(&s.json, "json", false, "print JSON instead of a table")
-	flags.IntVar(&s.repeats, "repeats", 0, "how often each row runs, holdfast and etcd in turn; medians are printed (default 3, 1 with -short; \"large\" runs once)")
+	flags.IntVar(&s.repeats, "repeats", 0, "how often each row runs, holdfast and etcd in turn; medians are printed "+
+		"(default 3; 1 with -short, and for long rows such as kube-*)")
 	flags.StringVar(&s.dir, "dir", os.TempDir(), "where the data goes; its disk is measured, so it must not be a memory file system")
 	flags.StringVar(&s.binary, "holdfast", os.Getenv("HOLDFAST_BINARY"), "the holdfast program (default: built from the module around this one)")
 	flags.StringVar(&s.with, "with", "", "more flags for Holdfast, separated by blanks, though not for -peer; the marks are meant without them")
@@ -165,13 +166,19 @@ func parse(args []string) (settings, error) {
 		s.scale.Cluster, s.scale.Compaction = *lasting, *lasting/4
 		s.scale.Fault = max(*lasting, 2*faultGrace)
 	}
-	if s.repeats == 0 {
-		s.repeats = 3
-		if s.short {
-			s.repeats = 1
-		}
-	}
 	return s, nil
+}
+
+// repeatsOf returns how often a row runs on each system.
+func (s settings) repeatsOf(r row) int {
+	switch {
+	case s.repeats > 0:
+		return s.repeats
+	case s.short || r.once:
+		return 1
+	default:
+		return 3
+	}
 }
 
 // Run runs the command with its flags.
@@ -306,10 +313,7 @@ func measure(ctx context.Context, s settings, dir string, compared []systems.Sys
 			}
 			continue
 		}
-		repeats := s.repeats
-		if row.once {
-			repeats = 1
-		}
+		repeats := s.repeatsOf(row)
 		for repeat := range repeats {
 			order := slices.Clone(compared)
 			if row.floor {

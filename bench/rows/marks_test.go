@@ -94,3 +94,16 @@ func TestBoundsFailTheRun(t *testing.T) {
 		}
 	}
 }
+
+// A bound that is judged by a median needs all the runs that were asked for.
+func TestRepeatsApplyToLongRows(t *testing.T) {
+	for flags, want := range map[string][2]int{"": {3, 1}, "-short": {1, 1}, "-short -repeats 5": {5, 5}} {
+		s, err := parse(strings.Fields(flags))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := [2]int{s.repeatsOf(row{}), s.repeatsOf(row{once: true})}; got != want {
+			t.Errorf("with %q, a usual and a long row run %v times, want %v", flags, got, want)
+		}
+	}
+}

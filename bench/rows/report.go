@@ -54,7 +54,7 @@ func newReport(s settings, dir string, compared []systems.System) *report {
 	host, _ := os.ReadFile("/proc/sys/kernel/osrelease")
 	return &report{
 		Machine: fmt.Sprintf("%d processors, Linux %s, %s, data in %s", runtime.NumCPU(), strings.TrimSpace(string(host)), runtime.Version(), dir),
-		Command: append([]string{"bench"}, os.Args[1:]...), Scale: s.scale, Repeats: s.repeats,
+		Command: append([]string{"bench"}, os.Args[1:]...), Scale: s.scale, Repeats: s.repeatsOf(row{}),
 		settings: s,
 		Peer:     compared[1].Name, values: map[string][]float64{}, open: map[string]string{},
 	}
@@ -203,7 +203,11 @@ func (r *report) writeTable(w io.Writer) error {
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(w, "%s\n%s, medians of %d\n\n", r.Machine, strings.Join(r.Command, " "), r.Repeats)
+	runs := fmt.Sprint("medians of ", r.Repeats)
+	if r.settings.repeatsOf(row{once: true}) < r.Repeats {
+		runs += ", but long rows run once"
+	}
+	fmt.Fprintf(w, "%s\n%s, %s\n\n", r.Machine, strings.Join(r.Command, " "), runs)
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', tabwriter.AlignRight)
 	fmt.Fprintf(t, "row\tmetric\tunit\tholdfast\t%s\tratio\tfloor\tover it\tmark\t\t\n", r.Peer)
 	verdicts := map[string]int{}

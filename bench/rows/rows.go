@@ -58,7 +58,7 @@ type row struct {
 	measure func(context.Context, *trial) ([]figure, error)
 	// extra is set if the table of marks does not need the row.
 	extra bool
-	// once is set if the row takes too long to be repeated.
+	// once is set if the row takes too long to be repeated, unless -repeats asks for it.
 	once bool
 	// large is set if the row is meaningless with a small store. The short form omits it unless it
 	// is named.
