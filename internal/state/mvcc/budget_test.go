@@ -273,6 +273,16 @@ func TestShortListBeforeOtherVersionsIsBuilt(t *testing.T) {
 	if err != nil || a.Kvs != keys {
 		t.Errorf("the list has %d keys: %v", a.Kvs, err)
 	}
+
+	// Nor do keys that a filter leaves out cause a second pass.
+	how := w.s.budget.streaming()
+	how.throttle = new(scanThrottle)
+	a.Release()
+	filtered, err := w.s.answer(t.Context(), command.Range{Interval: list.Interval, MaxMod: list.Revision}, how)
+	defer filtered.Release()
+	if err != nil || filtered.Kvs != keys {
+		t.Errorf("the filtered list has %d keys: %v", filtered.Kvs, err)
+	}
 }
 
 func waits(b *budget) int {

@@ -13,7 +13,7 @@ func (q *query) checkRoom(size, expected int) (err error) {
 		return nil
 	}
 	likely := float64(expected)
-	if expected == 0 && q.form == formWhole && !q.needsSort() && q.store.scanSlots.full() {
+	if expected == 0 && q.form == formWhole && !q.filters && !q.needsSort() && q.store.scanSlots.full() {
 		if likely, err = q.estimateUncounted(size); err != nil {
 			return err
 		}
