@@ -115,7 +115,7 @@ func parse(args []string) (settings, error) {
 			"which need root and nft, \"kube\" those of a Kubernetes control plane, which take hours without -short; "+
 			strings.Join(rowNames(), ", "))
 	flags.BoolVar(&s.short, "short", false, "little work, in about three minutes: ratios are worth something, single figures little")
-	flags.BoolVar(&s.json, "json", false, "print JSON instead of a table")
+	flags.BoolVar(&s.json, "json", false, "print JSON with the figures of each run, instead of a table")
 	flags.IntVar(&s.repeats, "repeats", 0, "how often each row runs, holdfast and etcd in turn; medians are printed "+
 		"(default 3; 1 with -short, and for long rows such as kube-*)")
 	flags.StringVar(&s.dir, "dir", os.TempDir(), "where the data goes; its disk is measured, so it must not be a memory file system")

@@ -4,6 +4,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -105,5 +106,23 @@ func TestRepeatsApplyToLongRows(t *testing.T) {
 		if got := [2]int{s.repeatsOf(row{}), s.repeatsOf(row{once: true})}; got != want {
 			t.Errorf("with %q, a usual and a long row run %v times, want %v", flags, got, want)
 		}
+	}
+}
+
+// A reader can judge a median only by the runs behind it, and pairs only if they keep their order.
+func TestLinesHaveEachRun(t *testing.T) {
+	both := []systems.System{{Server: launch.Server{Name: "holdfast"}}, {Server: launch.Server{Name: "etcd"}}}
+	r := newReport(settings{}, "", both)
+	ours, theirs := []float64{3, 1, 2}, []float64{5, 6, 4}
+	for i := range ours {
+		r.add("put-100", both[0], []figure{{metric: "cpu/op", value: ours[i]}})
+		r.add("put-100", both[1], []figure{{metric: "cpu/op", value: theirs[i]}})
+	}
+	lines, err := r.lines()
+	if err != nil || len(lines) != 1 {
+		t.Fatalf("%d lines: %v", len(lines), err)
+	}
+	if l := lines[0]; !slices.Equal(l.HoldfastRuns, ours) || !slices.Equal(l.PeerRuns, theirs) {
+		t.Errorf("the runs are %v and %v, want %v and %v", l.HoldfastRuns, l.PeerRuns, ours, theirs)
 	}
 }

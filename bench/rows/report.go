@@ -32,6 +32,10 @@ type line struct {
 	Open      string  `json:"open,omitempty"`   // the reason if the mark cannot be checked
 	Broken    string  `json:"broken,omitempty"` // the bound that is not kept, and its page
 
+	// The figure of each run. Those with the same index are a pair.
+	HoldfastRuns []float64 `json:"holdfastRuns,omitempty"`
+	PeerRuns     []float64 `json:"peerRuns,omitempty"`
+
 	marks int // how many it was compared with
 }
 
@@ -39,8 +43,8 @@ type report struct {
 	Machine string   `json:"machine"`
 	Command []string `json:"command"`
 	Scale   scale    `json:"scale"`
-	Repeats int      `json:"repeats"`
-	Peer    string   `json:"peer"` // the system that Holdfast is compared with
+	Repeats int      `json:"repeats"` // of a row that is not long
+	Peer    string   `json:"peer"`    // the system that Holdfast is compared with
 
 	settings  settings
 	order     []line
@@ -100,7 +104,8 @@ func (r *report) lines() ([]line, error) {
 	var lines []line
 	for _, l := range r.order {
 		ours, other := key(l.Row, l.Metric, "holdfast"), key(l.Row, l.Metric, r.Peer)
-		l.Holdfast, l.Peer = stats.Median(r.values[ours]), stats.Median(r.values[other])
+		l.HoldfastRuns, l.PeerRuns = r.values[ours], r.values[other]
+		l.Holdfast, l.Peer = stats.Median(l.HoldfastRuns), stats.Median(l.PeerRuns)
 		if l.Peer > 0 {
 			l.Ratio = l.Holdfast / l.Peer
 		}
