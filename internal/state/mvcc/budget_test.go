@@ -285,6 +285,24 @@ func TestShortListBeforeOtherVersionsIsBuilt(t *testing.T) {
 	}
 }
 
+// A sample holds no slot, so it must not pass more keys than a small read does.
+func TestSampleGivesUpAmongDeletedKeys(t *testing.T) {
+	for deleted, wantRows := range map[int]int{freeSteps - 1: 1, freeSteps: 0} {
+		w := newHarness(t, vfs.NewMem(), Options{})
+		for i := range deleted {
+			w.put(fmt.Sprintf("deleted/%05d", i), "value")
+		}
+		w.do(func(wr *Writer) { wr.DeleteRange(everything, DeleteOptions{}) })
+		w.put("live", "value")
+
+		q := query{store: w.s, r: command.Range{Interval: everything}, scan: &scan{rev: w.s.Revision()}}
+		q.room = 1 << 20
+		if sample, err := q.sampleRows(); err != nil || sample.steps != wantRows {
+			t.Errorf("after %d deleted keys, the sample is %+v, want %d rows: %v", deleted, sample, wantRows, err)
+		}
+	}
+}
+
 func waits(b *budget) int {
 	b.mu.Lock()
 	defer b.mu.Unlock()
