@@ -8,6 +8,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 releases=(
+	'b6875a37 0.6.0'
 	'caed660f 0.5.0'
 	'e5d433a 0.4.0'
 	'358af87 0.3.0' # the later build
