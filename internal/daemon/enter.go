@@ -20,6 +20,7 @@ import (
 	"holdfast/internal/config"
 	"holdfast/internal/daemon/wiring"
 	"holdfast/internal/holdfastpb"
+	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/machine"
 	"holdfast/internal/storage/datadir"
 )
@@ -126,10 +127,7 @@ func (m *Member) watchForOtherClusters(ctx context.Context) {
 		}
 		slices.Sort(urls)
 		urls = slices.Compact(urls)
-		isCurrent := func(a survey.Answer) bool {
-			_, replaced := a.ReplacedIn([]survey.Answer{{Status: own}})
-			return !replaced
-		}
+		isCurrent := func(a survey.Answer) bool { return ident.Relate(own.Identity, a.Identity) != ident.Replaces }
 		switch before, _ := m.otherClusters.Swap(urls).([]string); {
 		case len(urls) <= len(before):
 		case len(others) == len(urls) && !slices.ContainsFunc(others, isCurrent):

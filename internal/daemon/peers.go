@@ -34,7 +34,7 @@ func (m *Member) newTransport(id wiring.Identity) (node.Transport, error) {
 		Hello: transport.Hello{MachineMin: machine.Oldest(), MachineMax: cmp.Or(m.env.MachineMax, machine.Latest()), Version: server.Version, Existing: !id.New,
 			Priority: int8(m.config.LeaderPriority), Reports: true, Deltas: true,
 			Restored: id.Restored, BeganEmpty: id.New && !id.Restored, Recovery: id.Lineage.Last()},
-		MustYield: m.mustYield, OtherHistory: m.askOtherHistory,
+		Survey: m.askRival, Established: m.established,
 		ClientTLS: m.certs.peerClientTLS(),
 		Secured:   m.certs.peer.Track,
 		Page:      m.servePeerHTTP,

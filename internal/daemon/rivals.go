@@ -19,9 +19,12 @@ import (
 // rivalLifetime is how long a rival is reported after its last refusal. It connects every few seconds while it runs.
 const rivalLifetime = 15 * time.Second
 
-// rivals are the peers that refuse this restored member, because they have data from before the restore.
+// maxRivalSurveys limits how many rivals are asked at the same time.
+const maxRivalSurveys = 16
+
+// rivals are the peers that refuse this member, because they have another history under the same cluster id.
 type rivals struct {
-	asking   *semaphore.Weighted // held while a rival is asked for its quorum
+	asking   *semaphore.Weighted // has one unit for each rival that is being asked
 	outvoted atomic.Bool         // a rival has a quorum, so the member is about to stop
 
 	mu   sync.Mutex
@@ -35,18 +38,31 @@ type rivalAt struct {
 }
 
 func newRivals() *rivals {
-	return &rivals{asking: semaphore.NewWeighted(1), seen: map[rivalAt]time.Time{}}
+	return &rivals{asking: semaphore.NewWeighted(maxRivalSurveys), seen: map[rivalAt]time.Time{}}
 }
 
-// mustYield is transport.Config.MustYield.
-func (m *Member) mustYield(ctx context.Context, urls []string) bool {
+// established is transport.Config.Established.
+func (m *Member) established() bool {
+	var listed []string
+	if m.place.list != nil {
+		listed, _ = m.place.list.URLs() // the last good list will do
+	}
+	own := survey.StatusOf(m.node, m.transport.Met)
+	return own.Established(len(listed) > 1)
+}
+
+// askRival is transport.Config.Survey. It stops this member if the rival's recovery has replaced it.
+func (m *Member) askRival(ctx context.Context, urls []string) (yield bool) {
 	r := m.rivals
 	if !r.asking.TryAcquire(1) {
 		return false // the rival repeats its refusal
 	}
 	defer r.asking.Release(1)
-	rival, yield := survey.AskRival(ctx, m.surveyClient(), survey.StatusOf(m.node, m.transport.Met), urls)
-	if rival.Member != 0 {
+	own := survey.StatusOf(m.node, m.transport.Met)
+	own.Restored = m.core.Restored()
+	rival, yield := survey.AskRival(ctx, m.surveyClient(), own, urls)
+	m.stopIfReplaced(rival)
+	if rival.Member != 0 && rival.Last() == own.Last() { // watchForOtherClusters reports those of a recovery
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		r.seen[rivalAt{ident.MemberID(rival.Member), strings.ToValidUTF8(rival.From, "?")}] = time.Now()
@@ -57,16 +73,10 @@ func (m *Member) mustYield(ctx context.Context, urls []string) bool {
 	return yield
 }
 
-// askOtherHistory is transport.Config.OtherHistory. Such a peer never outvotes this member, but may have replaced it.
-func (m *Member) askOtherHistory(ctx context.Context, urls []string) {
-	rival, _ := survey.AskRival(ctx, m.surveyClient(), survey.StatusOf(m.node, m.transport.Met), urls)
-	m.stopIfReplaced(rival)
-}
-
-// awaitVerdict waits for a running call of mustYield. It reports whether any call has said that the member must stop.
+// awaitVerdict waits for the running calls of askRival. It reports whether any has said that the member must stop.
 func (r *rivals) awaitVerdict(ctx context.Context) bool {
-	if r.asking.Acquire(ctx, 1) == nil {
-		r.asking.Release(1)
+	if r.asking.Acquire(ctx, maxRivalSurveys) == nil {
+		r.asking.Release(maxRivalSurveys)
 	}
 	return r.outvoted.Load()
 }

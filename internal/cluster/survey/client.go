@@ -2,6 +2,7 @@ package survey
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"encoding/json"
@@ -21,7 +22,8 @@ import (
 
 // Network reaches the members at their peer URLs.
 type Network interface {
-	Status(ctx context.Context, url string) (Status, error)
+	// Status gives up when the peer has been silent for that long.
+	Status(ctx context.Context, url string, silence time.Duration) (Status, error)
 	Join(ctx context.Context, url string, r Request) (Admission, error)
 }
 
@@ -50,6 +52,8 @@ const (
 	AdmitTimeout = 8 * time.Second
 	// maxResponseBytes limits how much of an answer is read.
 	maxResponseBytes = 4 << 20
+	// maxSilences limits a whole status to so many times the allowed silence. With TLS it takes four round trips.
+	maxSilences = 5
 )
 
 // Client is the Network of real peer ports. Its errors are short, because they are shown for each member.
@@ -72,12 +76,23 @@ var errNoPage = errors.New("it answers 404; is it the peer URL of a Holdfast mem
 
 // Status asks the member at a peer URL who it is (/peers) and which members it knows (/members). etcd and the releases
 // before 0.3.0 have only /members. A member that is starting has only /peers, and gives no member id there.
-func (c Client) Status(ctx context.Context, url string) (s Status, err error) {
-	if _, err := c.request(ctx, url, "/peers", nil, &s); err != errNoPage && (err != nil || s.Member == 0) {
+func (c Client) Status(ctx context.Context, url string, silence time.Duration) (s Status, err error) {
+	ctx, cancel := context.WithTimeout(ctx, maxSilences*silence)
+	defer cancel()
+	ctx, giveUp := context.WithCancelCause(ctx)
+	defer giveUp(nil)
+	timer := time.AfterFunc(silence, func() { giveUp(fmt.Errorf("it is silent for %v", silence)) })
+	defer timer.Stop()
+	peer, err := c.open(ctx, url, func() { timer.Reset(silence) })
+	if err != nil {
+		return s, err
+	}
+	defer peer.transport.CloseIdleConnections()
+	if _, err := peer.request(ctx, "/peers", nil, &s); err != errNoPage && (err != nil || s.Member == 0) {
 		return s, err
 	}
 	var body json.RawMessage
-	header, err := c.request(ctx, url, "/members", nil, &body)
+	header, err := peer.request(ctx, "/members", nil, &body)
 	if err != nil {
 		return Status{}, err
 	}
@@ -90,6 +105,7 @@ func (c Client) Status(ctx context.Context, url string) (s Status, err error) {
 	if i := slices.IndexFunc(s.Members, func(m Member) bool { return slices.Contains(m.PeerURLs, url) }); i >= 0 && s.Member == 0 {
 		s.Member = s.Members[i].ID
 	}
+	s.NoData = s.lacksData()
 	return s, err
 }
 
@@ -97,9 +113,14 @@ func (c Client) Status(ctx context.Context, url string) (s Status, err error) {
 func (c Client) Join(ctx context.Context, url string, r Request) (a Admission, err error) {
 	ctx, cancel := context.WithTimeout(ctx, AdmitTimeout)
 	defer cancel()
+	peer, err := c.open(ctx, url, func() {})
+	if err != nil {
+		return a, err
+	}
+	defer peer.transport.CloseIdleConnections()
 	body, err := json.Marshal(r)
 	if err == nil {
-		_, err = c.request(ctx, url, "/join", body, &a)
+		_, err = peer.request(ctx, "/join", body, &a)
 	}
 	if err == nil && (a.Cluster == 0 || a.Member == 0) {
 		err = errors.New("its answer has no ids")
@@ -107,43 +128,76 @@ func (c Client) Join(ctx context.Context, url string, r Request) (a Admission, e
 	return a, err
 }
 
-// request sends an HTTP request to a peer URL and decodes the answer. With content it is a POST.
-func (c Client) request(ctx context.Context, peerURL, path string, content []byte, answer any) (http.Header, error) {
+// peerPort is one peer URL. Its requests share a connection.
+type peerPort struct {
+	transport *http.Transport
+	target    url.URL
+}
+
+// open prepares the requests to a peer URL. Its connections end with ctx. heard is called whenever the peer has
+// accepted a connection or sent data.
+func (c Client) open(ctx context.Context, peerURL string, heard func()) (p peerPort, err error) {
 	u, err := url.Parse(peerURL)
 	if err != nil {
-		return nil, err
+		return p, err
 	}
-	network, address, method := "tcp", u.Host, http.MethodGet
-	target := url.URL{Scheme: "http", Host: u.Host, Path: path}
+	network, address := "tcp", u.Host
+	p.target = url.URL{Scheme: "http", Host: u.Host}
 	if strings.HasPrefix(u.Scheme, "unix") {
-		network, address, target.Host = "unix", u.Host+u.Path, "localhost"
+		network, address, p.target.Host = "unix", u.Host+u.Path, "localhost"
 	}
-	transport := &http.Transport{
-		DisableKeepAlives: true,
-		DialContext:       func(context.Context, string, string) (net.Conn, error) { return c.Dial(ctx, network, address) },
-	}
+	p.transport = &http.Transport{DialContext: func(context.Context, string, string) (net.Conn, error) {
+		conn, err := c.Dial(ctx, network, address)
+		if err != nil {
+			return nil, err
+		}
+		heard()
+		context.AfterFunc(ctx, func() { _ = conn.Close() }) // a TLS handshake would outlive its request
+		return heardConn{conn, heard}, nil
+	}}
 	if config.IsSecure(*u) {
 		if c.TLS == nil {
-			return nil, errors.New("it speaks TLS, and there is no certificate for it: set --peer-cert-file and --peer-key-file, or --peer-auto-tls")
+			return p, errors.New("it speaks TLS, and there is no certificate for it: " +
+				"set --peer-cert-file and --peer-key-file, or --peer-auto-tls")
 		}
-		target.Scheme, transport.TLSClientConfig = "https", c.TLS(u.Hostname())
+		p.target.Scheme, p.transport.TLSClientConfig = "https", c.TLS(u.Hostname())
 	}
-	if content != nil {
+	return p, nil
+}
+
+// heardConn calls heard after each read that returns data.
+type heardConn struct {
+	net.Conn
+	heard func()
+}
+
+func (c heardConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	if n > 0 {
+		c.heard()
+	}
+	return n, err
+}
+
+// request sends an HTTP request and decodes the answer. With content it is a POST.
+func (p peerPort) request(ctx context.Context, path string, content []byte, answer any) (http.Header, error) {
+	method, target := http.MethodGet, p.target
+	if target.Path = path; content != nil {
 		method = http.MethodPost
 	}
 	r, err := http.NewRequestWithContext(ctx, method, target.String(), bytes.NewReader(content))
 	if err != nil {
 		return nil, err
 	}
-	response, err := transport.RoundTrip(r)
+	response, err := p.transport.RoundTrip(r)
 	if err != nil && content == nil && ctx.Err() == nil {
 		// A member closes its connections when it ends its own survey. That is no silence: it answers the next one.
-		response, err = transport.RoundTrip(r)
+		response, err = p.transport.RoundTrip(r)
 	}
 	if isDistrust(err) {
 		return nil, fmt.Errorf("%w; %w", err, errDistrust)
 	} else if err != nil {
-		return nil, err
+		return nil, cmp.Or(context.Cause(ctx), err)
 	}
 	defer response.Body.Close()
 	body, err := io.ReadAll(http.MaxBytesReader(nil, response.Body, maxResponseBytes))

@@ -48,7 +48,7 @@ func say(action Action, format string, args ...any) Verdict {
 // Decide returns what a starting member does: serve, found a cluster, join one, wait or refuse. It decides from the
 // member's data directory, its settings, and the answers of the other peer URLs. It is a pure function.
 func Decide(d Directory, s Settings, answers []Answer) (v Verdict) {
-	if by, replaced := d.ReplacedIn(answers); replaced {
+	if by, replaced := replacedIn(d.Identity, answers); replaced {
 		d.ReplacedBy = by
 	}
 	if obstacle := d.interruptedObstacle(s, answers); obstacle != "" {
@@ -105,7 +105,7 @@ func resume(d Directory, s Settings, answers, withData []Answer) Verdict {
 	foreign := filter(withData, func(a Answer) bool {
 		// A member that is alone has no peers, unless its store is behind its log. Only a copy with
 		// --force-new-cluster may run beside its original.
-		return !together(d.Identity, a.Identity) || !s.Force && a.Member == d.Member || d.alone() && d.Met[a.Member] == 0 ||
+		return apart(d.Identity, a.Identity) || !s.Force && a.Member == d.Member || d.alone() && d.Met[a.Member] == 0 ||
 			d.Forced && slices.Contains(a.Removed, d.Member) // each was forced without the other
 	})
 	forcing := filter(sameClusterID, func(a Answer) bool { return a.Forces })
@@ -234,14 +234,25 @@ func (s *Settings) withData(answers []Answer) []Answer {
 // isOwn reports whether an answer comes from this process, as through another name of its address.
 func (s *Settings) isOwn(a Answer) bool { return a.Attempt != 0 && a.Attempt == s.Attempt }
 
-// together reports whether two members are of one cluster, one founding and one history, as far as they can tell (V4).
-func together(a, b Identity) bool {
-	differ := func(one, other ID) bool { return one != 0 && other != 0 && one != other }
-	if bothRun := a.Member != 0 && b.Member != 0; bothRun && a.Last() != b.Last() {
-		return false
-	}
-	return a.Cluster == b.Cluster && !differ(a.Met[b.Member], b.Incarnation) && !differ(b.Met[a.Member], a.Incarnation) &&
-		(a.Member != b.Member || !differ(a.Incarnation, b.Incarnation))
+// runs reports whether the answer comes from a member that has completed its start.
+func (a Answer) runs() bool { return a.Err == nil && a.Member != 0 }
+
+// together and apart report whether two members are known to have the same history, or foreign ones (V4).
+func together(a, b Identity) bool { return ident.Relate(a, b) == ident.Same }
+func apart(a, b Identity) bool    { return ident.Relate(a, b) == ident.Foreign }
+
+// disregards reports whether the answer a must not keep this directory from serving, because it comes from the remains
+// of a cluster that this directory may never have been part of. That is so if the two have never met, and either the
+// directory was restored (V5), or none of its members is at that URL (V8).
+func (d *Directory) disregards(a Answer, answers []Answer) bool {
+	met := a.Incarnation != 0 && d.Met[a.Member] == a.Incarnation
+	outsider := len(d.Members) > 0 && !slices.ContainsFunc(d.Members, func(m member.Member) bool {
+		return ID(m.ID) == a.Member || m.In([]string{a.From})
+	})
+	// After a power cut, the names may be in the uncommitted part of the peer's log. Whom it has met is durable.
+	hasRun := a.hadQuorum() || a.Met[d.Member] != 0
+	lostQuorum := hasRun && !a.hasMajorityIn(answers)
+	return (d.Restored || outsider) && !met && lostQuorum
 }
 
 // hasMajority reports whether the answers come from a majority of the voters that one of them knows.

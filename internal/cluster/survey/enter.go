@@ -75,7 +75,7 @@ func findLeader(s Settings, withData, silent []Answer) Verdict {
 	var leader Answer
 	severalClusters := false
 	for _, a := range withData {
-		sameCluster := filter(withData, func(b Answer) bool { return together(a.Identity, b.Identity) })
+		sameCluster := filter(withData, func(b Answer) bool { return !apart(a.Identity, b.Identity) })
 		severalClusters = severalClusters || len(sameCluster) < len(withData)
 		// A member that waits after a recovery would count for each of two independent ones, and belongs to neither.
 		counted := filter(from(sameCluster, s.Peers), func(b Answer) bool { return b.Member != 0 || b.Last() == 0 })

@@ -13,7 +13,7 @@ func Locate(ctx context.Context, network Network, own Identity, s Settings) (
 	found map[ident.MemberID][]string, failures string,
 ) {
 	found = map[ident.MemberID][]string{}
-	answers := Ask(ctx, network, Directory{Identity: own}, Settings{URLs: s.URLs, Peers: s.Peers})
+	answers := askMore(ctx, network, longSilence, nil, without(s.Peers, s.URLs))
 	for _, a := range answers {
 		isPeer := a.Err == nil && a.Member != 0 && a.Member != own.Member
 		if id := ident.MemberID(a.Member); isPeer && together(own, a.Identity) {

@@ -14,25 +14,10 @@ import (
 
 // This file has the rules V6 and V7, for "holdfast recover". docs/dev/design/0023-sites.md gives the reasons.
 
-// Known returns the incarnation of the member, and those that it has met.
-func (i *Identity) Known() []uint64 {
-	known := []uint64{uint64(i.Incarnation)}
-	for _, incarnation := range i.Met {
-		known = append(known, uint64(incarnation))
-	}
-	slices.Sort(known)
-	return known
-}
-
-// isReplacedBy reports whether a recovery in a lineage of a cluster has replaced the history of this member.
-func (i *Identity) isReplacedBy(cluster ID, l ident.Lineage) bool {
-	return i.Cluster == cluster && l.Replaces(i.Lineage, i.Known())
-}
-
-// ReplacedIn returns the lineage of a running member whose recovery has replaced the history of this one.
-func (i *Identity) ReplacedIn(answers []Answer) (_ ident.Lineage, replaced bool) {
+// replacedIn returns the lineage in an answer that has replaced the history own.
+func replacedIn(own Identity, answers []Answer) (_ ident.Lineage, replaced bool) {
 	for _, a := range answers {
-		if a.Err == nil && a.Member != 0 && i.isReplacedBy(a.Cluster, a.Lineage) {
+		if a.Err == nil && ident.Relate(own, a.Identity) == ident.Replaced {
 			return a.Lineage, true
 		}
 	}
@@ -65,8 +50,11 @@ var errReplaced = errors.New("it still has the history that a recovery has repla
 // member, and its members do not count as empty either.
 func (d *Directory) withoutReplaced(answers []Answer) []Answer {
 	current := slices.Clone(answers)
+	own := d.Identity
+	own.Lineage = d.newest()
 	for i, a := range answers {
-		if _, replaced := a.ReplacedIn(answers); a.Err == nil && (replaced || a.isReplacedBy(d.Cluster, d.newest())) {
+		_, replaced := a.ReplacedIn(answers)
+		if a.Err == nil && (replaced || ident.Relate(own, a.Identity) == ident.Replaces) {
 			current[i] = Answer{From: a.From, Err: errReplaced}
 		}
 	}
@@ -87,7 +75,9 @@ func (d *Directory) Survivors(answers []Answer) []Answer {
 
 // RecoveryObstacle returns why this directory must not begin a recovery, or "" (V7).
 func (d *Directory) RecoveryObstacle(s Settings, answers []Answer) string {
-	sameID := filter(s.withData(d.withoutReplaced(answers)), func(a Answer) bool { return a.Cluster == d.Cluster })
+	withData := s.withData(d.withoutReplaced(answers))
+	foreign := d.foreignPeers(s, withData)
+	sameID := filter(withData, func(a Answer) bool { return a.Cluster == d.Cluster })
 	recovered := filter(sameID, func(a Answer) bool { return a.Last() != 0 && a.Last() != d.Last() })
 	forcing := filter(sameID, func(a Answer) bool { return a.Forces })
 	survivors := d.Survivors(sameID)
@@ -99,6 +89,8 @@ func (d *Directory) RecoveryObstacle(s Settings, answers []Answer) string {
 		return fmt.Sprintf("the cluster has been recovered already, as %s shows (%s)", describe(recovered), UndoRejoin)
 	case d.isReplaced():
 		return d.replacement()
+	case len(foreign) > 0:
+		return besideForeign(foreign)
 	case len(forcing) > 0:
 		return fmt.Sprintf("%s is starting with a recovery or --force-new-cluster too", describe(forcing))
 	case len(originals) > 0:
@@ -109,6 +101,18 @@ func (d *Directory) RecoveryObstacle(s Settings, answers []Answer) string {
 		return fmt.Sprintf("this member makes a quorum with those that answer (%s)", describe(survivors))
 	}
 	return ""
+}
+
+// foreignPeers returns the answers of a foreign history at the peer URLs in the settings. A recovery would not stop
+// those members, so like a restored member it must not begin beside them (V1).
+func (d *Directory) foreignPeers(s Settings, withData []Answer) []Answer {
+	return filter(from(withData, s.Peers), func(a Answer) bool { return apart(d.Identity, a.Identity) })
+}
+
+func besideForeign(foreign []Answer) string {
+	return fmt.Sprintf("another cluster answers at %s, as after a restore or a new bootstrap, and clients would "+
+		"write to both (to keep that cluster, move this directory away and start the member; to keep this data, "+
+		"first stop those members and move their data away)", describe(foreign))
 }
 
 // isNewer is Raft's order of logs. A longer log with an older last term has entries that were never committed.
@@ -160,16 +164,18 @@ func (d *Directory) interruptedObstacle(s Settings, answers []Answer) string {
 	if !d.interrupted() {
 		return ""
 	}
-	sameID := filter(s.withData(answers), func(a Answer) bool { return a.Cluster == d.Cluster && a.Member != 0 })
-	isOld := func(a Answer) bool { return a.isReplacedBy(d.Cluster, d.Lineage) }
-	if old := filter(sameID, isOld); hasMajority(old) {
-		return fmt.Sprintf("a quorum of the cluster answers (%s)", describe(old))
-	}
-	rivals := filter(sameID, func(a Answer) bool {
-		return a.Last() != 0 && !isOld(a) && !slices.Contains(a.Recoveries, d.Plan.ID)
+	withData := s.withData(answers)
+	old := filter(withData, func(a Answer) bool { return ident.Relate(d.Identity, a.Identity) == ident.Replaces })
+	rivals := filter(withData, func(a Answer) bool {
+		return a.Cluster == d.Cluster && a.Last() != 0 && apart(d.Identity, a.Identity)
 	})
-	if len(rivals) > 0 {
+	switch foreign := d.foreignPeers(s, withData); {
+	case hasMajority(old):
+		return fmt.Sprintf("a quorum of the cluster answers (%s)", describe(old))
+	case len(rivals) > 0:
 		return fmt.Sprintf("members of another recovery answer (%s)", describe(rivals))
+	case len(foreign) > 0:
+		return fmt.Sprintf("members of another cluster answer (%s)", describe(foreign))
 	}
 	return ""
 }

@@ -13,7 +13,9 @@
 //	    before the restore. V1 still holds for a cluster of one.
 //	V6  A member whose history a recovery has replaced never serves it again once it knows that, even with a majority.
 //	    This is the exception to V5. Its answers never decide about a member of the recovered history.
-//	V7  A recovery does not begin while a quorum or another recovery answers. Two that have begun stop nobody.
+//	V7  A recovery does not begin while a quorum, another recovery or a listed member of a foreign history answers.
+//	    Two that have begun stop nobody.
+//	V8  A member whose cluster has had a quorum does not believe a non-member that it has lost its data.
 //	H1  An empty directory never takes over the id of a member that has run.
 //	H2  A list founds a cluster only after every listed member has answered that it is empty and has the same list.
 //	    Those that are marked as observers found nothing, and need not answer unless they were seen with data.
@@ -29,7 +31,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"strconv"
 	"sync"
 	"time"
 
@@ -39,31 +40,11 @@ import (
 	"holdfast/internal/storage/datadir"
 )
 
-// ID is the id of a cluster, a member or a directory in a message, where it is hexadecimal text.
-type ID uint64
+// ID is the id of a cluster, a member or a directory in a message.
+type ID = ident.ID
 
-func (i ID) String() string { return strconv.FormatUint(uint64(i), 16) }
-
-// MarshalText implements encoding.TextMarshaler.
-func (i ID) MarshalText() ([]byte, error) { return []byte(i.String()), nil }
-
-// UnmarshalText implements encoding.TextUnmarshaler.
-func (i *ID) UnmarshalText(text []byte) error {
-	n, err := strconv.ParseUint(string(text), 16, 64)
-	*i = ID(n)
-	return err
-}
-
-// Identity says which member a directory holds, and which directories of other members it has met.
-type Identity struct {
-	Cluster ID `json:"cluster,omitempty"` // 0 for an empty member
-	Member  ID `json:"member,omitempty"`  // in a Status, 0 unless the member runs
-	// Releases up to 0.3.0 do not tell the incarnations.
-	Incarnation ID        `json:"incarnation,omitempty"`
-	Met         map[ID]ID `json:"met,omitempty"`
-	// A starting member whose history was replaced tells the lineage that has replaced it.
-	ident.Lineage
-}
+// Identity says which member a directory holds, and which history. ident.Relate compares two of them.
+type Identity = ident.History
 
 // Status is what a member tells about itself at GET /peers.
 type Status struct {
@@ -93,6 +74,8 @@ type Status struct {
 
 	Members []Member `json:"-"` // from GET /members, which all releases have
 	Etcd    bool     `json:"-"`
+	// Unapplied says that its log has entries that its store lacks. A member knows that only of itself.
+	Unapplied bool `json:"-"`
 }
 
 // Member is an item of GET /members.
@@ -120,6 +103,7 @@ func StatusOf(n *node.Node, met func(ident.MemberID) uint64) Status {
 	last := n.Replica.Log().Last()
 	s := Status{Identity: identityOf(id, n.Lineage), Term: uint64(state.Term),
 		LastIndex: last.Index, LastTerm: last.Term, Members: []Member{}}
+	s.Unapplied = last.Index > n.Applied().Position.Index // before the members are read, which these entries may change
 	if state.Leading {
 		s.Leads = s.Term
 	}
@@ -137,11 +121,16 @@ func StatusOf(n *node.Node, met func(ident.MemberID) uint64) Status {
 		}
 		s.Members = append(s.Members, Member{ID(m.ID), m.Name, m.PeerURLs, m.ClientURLs, m.Learner, incarnation != 0})
 	}
+	s.NoData = s.lacksData()
 	return s
 }
 
+// lacksData reports whether a running member has nothing of its cluster yet. The first store brings the members.
+func (s *Status) lacksData() bool { return len(s.Members) == 0 && s.LastIndex == 0 }
+
 func identityOf(id ident.Identity, lineage ident.Lineage) Identity {
-	return Identity{ID(id.Cluster), ID(id.Member), ID(id.Incarnation), map[ID]ID{}, lineage}
+	return Identity{Cluster: ID(id.Cluster), Member: ID(id.Member), Incarnation: ID(id.Incarnation),
+		Met: map[ID]ID{}, Lineage: lineage}
 }
 
 // Directory is what a data directory says about its member.
@@ -221,8 +210,9 @@ type Answer struct {
 	Err  error
 }
 
-// The time limits for one answer. The longer one is for starts that can do harm, or that cannot go on without answers.
-const shortTimeout, longTimeout = time.Second, 3 * time.Second
+// How long a peer may be silent before it counts as absent. The limit is for each round trip, so the distance to a peer
+// costs time, but not its answer. The short one is for an ordinary start, which every absent peer delays.
+const shortSilence, longSilence = time.Second, 3 * time.Second
 
 // maxFollowed limits how many peer URLs a survey takes from answers.
 const maxFollowed = 64
@@ -233,25 +223,9 @@ const maxFollowed = 64
 func Ask(ctx context.Context, network Network, d Directory, s Settings) (answers []Answer) {
 	newcomer := s.Listed && (d.Cluster == 0 || d.Removed)
 	forces := s.Force || d.Recovers || d.interrupted()
-	timeout := shortTimeout
-	if newcomer || d.Cluster == 0 && s.Existing || forces || d.alone() {
-		timeout = longTimeout
-	}
-	asked := slices.Clone(s.URLs) // so that the member does not ask itself
-	askAll := func(urls []string) {
-		first := len(answers)
-		for _, url := range urls {
-			if !slices.Contains(asked, url) {
-				asked, answers = append(asked, url), append(answers, Answer{From: url})
-			}
-		}
-		ctx, cancel := context.WithTimeout(ctx, timeout)
-		defer cancel()
-		var group sync.WaitGroup
-		for i := first; i < len(answers); i++ {
-			group.Go(func() { answers[i].Status, answers[i].Err = network.Status(ctx, answers[i].From) })
-		}
-		group.Wait()
+	silence := longSilence
+	if needsAnswers := newcomer || d.Cluster == 0 && s.Existing || forces || d.alone(); !needsAnswers {
+		silence = shortSilence
 	}
 	urls := slices.Clone(s.Peers)
 	for _, m := range d.Members {
@@ -260,10 +234,11 @@ func Ask(ctx context.Context, network Network, d Directory, s Settings) (answers
 			urls = append(urls, m.PeerURLs...)
 		}
 	}
+	own := s.URLs // so that the member does not ask itself
 	if forces && len(d.Members) > 1 {
-		asked = nil // ask its own URLs too
+		own = nil
 	}
-	askAll(urls)
+	answers = askMore(ctx, network, silence, nil, without(urls, own))
 	urls = nil
 	for _, a := range answers {
 		for _, m := range a.Members {
@@ -272,25 +247,25 @@ func Ask(ctx context.Context, network Network, d Directory, s Settings) (answers
 			}
 		}
 	}
-	askAll(urls[:min(len(urls), maxFollowed)])
+	return askMore(ctx, network, silence, answers, without(urls[:min(len(urls), maxFollowed)], own))
+}
+
+// askMore asks the URLs that have no answer yet, concurrently, and appends their answers.
+func askMore(ctx context.Context, network Network, silence time.Duration, answers []Answer, urls []string) []Answer {
+	first := len(answers)
+	for _, url := range urls {
+		if !slices.ContainsFunc(answers, func(a Answer) bool { return a.From == url }) {
+			answers = append(answers, Answer{From: url})
+		}
+	}
+	var group sync.WaitGroup
+	for i := first; i < len(answers); i++ {
+		group.Go(func() { answers[i].Status, answers[i].Err = network.Status(ctx, answers[i].From, silence) })
+	}
+	group.Wait()
 	return answers
 }
 
-// OtherClusters returns the answers of another cluster at the peer URLs in the settings of a running member. It asks
-// only those that belong to none of its own members, because the transport checks these. --initial-cluster may be long out of
-// date, so it counts only for a member that is alone, and only if the other cluster has a member at this one's URL.
-func OtherClusters(ctx context.Context, network Network, own Status, s Settings) (others []Answer) {
-	if !s.Listed && len(own.Members) > 1 {
-		return nil
-	}
-	hasMemberAt := func(of Status, urls ...string) bool {
-		return slices.ContainsFunc(of.Members, func(m Member) bool { return overlap(m.PeerURLs, urls) })
-	}
-	s.Peers = filter(s.Peers, func(url string) bool { return !hasMemberAt(own, url) })
-	for _, a := range Ask(ctx, network, Directory{Identity: own.Identity}, Settings{URLs: s.URLs, Peers: s.Peers}) {
-		if a.Err == nil && a.Member != 0 && !together(own.Identity, a.Identity) && (s.Listed || hasMemberAt(a.Status, s.URLs...)) {
-			others = append(others, a)
-		}
-	}
-	return others
+func without(urls, omitted []string) []string {
+	return filter(urls, func(url string) bool { return !slices.Contains(omitted, url) })
 }

@@ -1,15 +1,17 @@
 package transport
 
 import (
+	"bytes"
 	"cmp"
+	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
 	"net"
-	"slices"
 	"time"
 
+	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/listener"
 )
 
@@ -52,28 +54,6 @@ func readHello(r io.Reader) (hello, error) {
 	return decodeHello(body)
 }
 
-// checkHello checks the first message of a peer's connection: its cluster, that
-// it is not removed, whom it wants to reach, and its protocol versions. It
-// returns the status for the answer.
-func (t *Transport) checkHello(h hello) status {
-	t.mu.Lock()
-	removed := slices.Contains(t.mu.removed, h.from)
-	t.mu.Unlock()
-	switch {
-	case h.cluster != t.config.Identity.Cluster:
-		return statusWrongCluster
-	case removed:
-		return statusRemoved
-	case h.versions.Recovery != t.config.Hello.Recovery: // releases up to 0.5.0 understand only the case above
-		return statusWrongCluster
-	case h.to != t.self || h.from == t.self:
-		return statusWrongMember
-	case h.max < protocolMin || h.min > protocolMax || h.class < ClassUrgent || h.class > ClassSnapshot:
-		return statusVersion
-	}
-	return statusAccepted
-}
-
 // answerHello accepts or refuses a peer's connection after its first message h,
 // and then serves it. A reverse connection, which the peer has opened for this
 // member's use, goes to the link that waits for it instead.
@@ -84,16 +64,10 @@ func (t *Transport) answerHello(conn net.Conn, h hello) {
 			_ = conn.Close()
 		}
 	}()
-	w := helloReply{status: t.checkHello(h), protocol: min(h.max, protocolMax), min: protocolMin, max: protocolMax,
-		cluster: t.config.Identity.Cluster, member: t.self, versions: t.config.Hello, incarnation: t.config.Identity.Incarnation}
+	own := t.party(h.from)
+	w, why := own.answer(h)
+	postponed := w.status == statusAccepted && own.awaitsAcceptance(h)
 	var p *peer
-	var why error
-	if w.status == statusAccepted {
-		w.status, why = t.compareIncarnations(h)
-	} else if h.cluster == w.cluster && h.versions.Recovery != w.versions.Recovery {
-		why = &historyError{h.from}
-	}
-	postponed := w.status == statusAccepted && t.awaitsAcceptance(h)
 	if w.status == statusAccepted && !postponed {
 		p, w.status, why = t.admit(conn, h)
 	}
@@ -120,32 +94,54 @@ func (t *Transport) answerHello(conn net.Conn, h hello) {
 	t.serve(conn, h, p)
 }
 
-// refuse logs why a peer's connection is refused. If the peer knows this member by another data directory, the handler
-// is told.
+// refuse logs why a peer's connection is refused, and draws the consequences.
 func (t *Transport) refuse(conn net.Conn, h hello, why error) {
 	t.reject(conn.RemoteAddr(), fmt.Errorf("it identifies as member %v of cluster %v and wants to reach member %v: %w",
 		h.from, h.cluster, h.to, why))
-	if errors.Is(why, ErrDataLost) {
-		t.handler.Refused(h.from, why)
-	}
-	t.settle(why, h.urls)
+	t.settle(h.from, why, h.urls)
 }
 
-// compareIncarnations refuses a hello if either side knows the other by a different incarnation, or if this is
-// the first contact of two directories that began with different states.
-func (t *Transport) compareIncarnations(h hello) (status, error) {
-	if incarnationsDiffer(t.incarnations.of(h.from), h.incarnation) {
-		return statusDataLost, errors.New("it has another data directory than before: it has lost its data or was " +
-			"restored, or it belongs to a cluster that was bootstrapped separately with the same list and token")
-	}
-	if incarnationsDiffer(h.known, t.config.Identity.Incarnation) {
-		return statusDataLost, t.dispute(h.from, h.incarnation, fmt.Errorf("member %v says: %w", h.from, ErrDataLost))
-	}
-	if t.Met(h.from) == 0 && firstStatesDiffer(t.config.Hello, h.versions) {
-		return statusWrongCluster, &firstStateError{h.from, h.versions.Restored}
-	}
-	return statusAccepted, nil
+// party returns what this member knows in an exchange of hellos with another one.
+func (t *Transport) party(other ident.MemberID) Party {
+	t.mu.Lock()
+	p, removed := t.peer(other), t.mu.removed // SetPeers replaces the slice
+	isMember := p != nil && !p.unlisted
+	t.mu.Unlock()
+	return Party{Identity: t.config.Identity, Hello: t.config.Hello, Met: *t.incarnations.known.Load(),
+		Removed: removed, Outsider: !isMember && t.config.Established != nil && t.config.Established()}
 }
+
+// settle carries out the Outcome of a failed exchange of hellos with the peer at urls.
+func (t *Transport) settle(peer ident.MemberID, err error, urls []string) {
+	o := outcomeOf(err)
+	if o.Survey && (t.config.Survey == nil || !t.config.Survey(t.ctx, urls)) {
+		return
+	}
+	if o.Stop != nil {
+		t.handler.Refused(peer, o.Stop)
+	}
+}
+
+// awaitAcceptance waits for the first byte after the hellos, and returns a connection that still delivers it. A peer of
+// any release sends a frame at once if it accepts this member, and otherwise closes the connection.
+func (t *Transport) awaitAcceptance(conn net.Conn) (net.Conn, error) {
+	stop := context.AfterFunc(t.ctx, func() { _ = conn.Close() })
+	defer stop()
+	_ = conn.SetDeadline(time.Now().Add(t.readTimeout())) // the peer first writes this member's incarnation to its disk
+	first := make([]byte, 1)
+	if _, err := io.ReadFull(conn, first); err != nil {
+		return conn, err
+	}
+	return &peekedConn{conn, io.MultiReader(bytes.NewReader(first), conn)}, nil
+}
+
+// peekedConn is a connection whose first bytes were read ahead.
+type peekedConn struct {
+	net.Conn
+	all io.Reader
+}
+
+func (c *peekedConn) Read(b []byte) (int, error) { return c.all.Read(b) }
 
 // admit records the incarnation of the peer that has sent a valid hello, and returns the peer, or why it is refused. A
 // connection that the peer opens for this member's use (reverse) must also authenticate the peer.

@@ -26,11 +26,11 @@ type Config struct {
 	URLs []string
 	// Hello has this member's versions, which it sends to the others.
 	Hello Hello
-	// MustYield is required with Hello.Restored. It reports whether this member must stop for the peer at urls, which
-	// refuses it (P10). It may block, and is called concurrently.
-	MustYield func(ctx context.Context, urls []string) bool
-	// OtherHistory is called for the peer at urls if its Hello.Recovery differs. It may block, like MustYield.
-	OtherHistory func(ctx context.Context, urls []string)
+	// Survey asks the peer at urls about its history, if a hello leaves the consequences open. It reports whether this
+	// member must believe that peer's claim (P10). It may block, and is called concurrently. nil never believes.
+	Survey func(ctx context.Context, urls []string) (yield bool)
+	// Established reports whether this member doubts the claims of non-members (P10). nil means that it never does.
+	Established func() bool
 	// ClientTLS returns the TLS settings for connecting to https and unixs URLs with that host. It
 	// is called for each connection. If it is nil, such URLs cannot be used.
 	ClientTLS func(host string) *tls.Config

@@ -50,16 +50,11 @@ func (t *Transport) dialURLs(ctx context.Context, id ident.MemberID, urls []stri
 // dialURL connects to a member at one URL and exchanges hellos. It fails if the member refuses, or has
 // another data directory than before.
 func (t *Transport) dialURL(ctx context.Context, id ident.MemberID, peerURL string, h hello) (net.Conn, Hello, error) {
-	// h.known is the id of the data directory that the peer had before. Up to release 0.3.0, a peer stops if that
-	// differs from its own, even if this member is the stale one. So it is left out at first, and sent in a second
-	// hello only if the peer has accepted this member and its directory has changed.
-	first := h
-	first.known = 0
-	conn, w, err := t.exchangeHellos(ctx, peerURL, first)
+	conn, w, err := t.exchangeHellos(ctx, peerURL, h.first())
 	if err != nil {
 		return nil, Hello{}, err
 	}
-	if err = h.rejectionError(w, peerURL); err == nil {
+	if err = t.party(id).conclude(h, w, peerURL); err == nil {
 		err = t.checkIncarnation(id, w.incarnation)
 	}
 	if err == nil {
@@ -68,11 +63,14 @@ func (t *Transport) dialURL(ctx context.Context, id ident.MemberID, peerURL stri
 	}
 	_ = conn.Close()
 	if errors.Is(err, ErrPeerDataLost) {
-		if conn, _, err := t.exchangeHellos(ctx, peerURL, h); err == nil {
+		if conn, second, failed := t.exchangeHellos(ctx, peerURL, h); failed == nil {
 			_ = conn.Close()
+			if second.status == statusWrongCluster { // the peer's cluster does without this member
+				err = otherFounding(id, peerURL)
+			}
 		}
 	}
-	return nil, Hello{}, t.dispute(w.member, w.incarnation, err)
+	return nil, Hello{}, err
 }
 
 // exchangeHellos connects to a URL, sends h and reads the answer.
@@ -197,12 +195,9 @@ func withAdvice(err error) error {
 // hello returns the first message of a connection to another member. It has this member's incarnation, the random
 // number of its data directory, and the one known for the other, so that a lost directory is detected.
 func (t *Transport) hello(to ident.MemberID, class Class) hello {
-	return hello{
-		min: protocolMin, max: protocolMax, class: class,
-		cluster: t.config.Identity.Cluster, from: t.self, to: to,
-		versions: t.config.Hello, urls: t.ownURLs(),
-		incarnation: t.config.Identity.Incarnation, known: t.incarnations.of(to), canReverse: true,
-	}
+	h := t.party(to).hello(to, class)
+	h.urls = t.ownURLs()
+	return h
 }
 
 // ownURLs returns the URLs at which the others reach this member.

@@ -296,38 +296,3 @@ func decodeHelloReply(body []byte) (w helloReply, err error) {
 	}
 	return w, nil
 }
-
-// rejectionError returns why a connection to url cannot be used, given the peer's answer to the
-// hello. It returns nil if it can.
-func (h hello) rejectionError(w helloReply, url string) error {
-	// The expected member answers, but with another data directory than before.
-	// If it refuses this member too, neither can tell which of them is right.
-	other := w.cluster == h.cluster && w.member == h.to && incarnationsDiffer(h.known, w.incarnation)
-	switch {
-	case w.cluster == h.cluster && w.versions.Recovery != h.versions.Recovery:
-		return &historyError{w.member} // whatever it says about this member is about another history
-	case other && (w.status == statusDataLost || w.status == statusRemoved):
-		return fmt.Errorf("member %v at %s: %w; %s", w.member, url, ErrOtherFounding, otherFoundingAdvice)
-	case other && w.versions.Restored:
-		return &restoredPeerError{w.member}
-	case other:
-		return fmt.Errorf("at %s is %w", url, peerDataLost(w.member))
-	case w.status == statusRemoved:
-		return fmt.Errorf("member %v at %s says: %w (member %v of cluster %v)", w.member, url, ErrRemoved, h.from, h.cluster)
-	case w.status == statusWrongCluster && w.cluster == h.cluster && firstStatesDiffer(h.versions, w.versions):
-		return &firstStateError{w.member, w.versions.Restored}
-	case w.status == statusWrongCluster || w.cluster != h.cluster:
-		return fmt.Errorf("%w: at %s is member %v of cluster %v, while this is member %v of cluster %v; check the peer URLs, "+
-			"and that no data directory of another cluster is in use", ErrWrongCluster, url, w.member, w.cluster, h.from, h.cluster)
-	case w.status == statusWrongMember || w.member != h.to:
-		return fmt.Errorf("%w: at %s is member %v, where member %v was expected; check the peer URLs of both", ErrWrongMember, url, w.member, h.to)
-	case w.status == statusDataLost:
-		return fmt.Errorf("member %v at %s says: %w", w.member, url, ErrDataLost)
-	case w.status == statusVersion || w.status == statusAccepted && (w.protocol < h.min || w.protocol > h.max):
-		return fmt.Errorf("%w: member %v at %s speaks %d to %d, this one %d to %d; upgrade one version at a time",
-			ErrVersion, w.member, url, w.min, w.max, h.min, h.max)
-	case w.status == statusAccepted:
-		return nil
-	}
-	return fmt.Errorf("member %v at %s cannot accept this member's connection now", w.member, url)
-}

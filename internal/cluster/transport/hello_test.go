@@ -76,7 +76,7 @@ func TestRefusals(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := future.rejectionError(w, "u"); !errors.Is(err, ErrVersion) || !strings.Contains(err.Error(), "speaks 1 to 1, this one 8 to 9") {
+	if err := concludeAlone(future, w); !errors.Is(err, ErrVersion) || !strings.Contains(err.Error(), "speaks 1 to 1, this one 8 to 9") {
 		t.Error(err)
 	}
 	if len(a.all()) != 0 {
@@ -89,7 +89,7 @@ func TestRefusals(t *testing.T) {
 func TestAnswerIsJudged(t *testing.T) {
 	h := hello{min: 1, max: 1, class: ClassData, cluster: 1, from: 1, to: 2}
 	good := helloReply{protocol: 1, min: 1, max: 1, cluster: 1, member: 2}
-	if err := h.rejectionError(good, "u"); err != nil {
+	if err := concludeAlone(h, good); err != nil {
 		t.Error(err)
 	}
 	for _, c := range []struct {
@@ -106,7 +106,7 @@ func TestAnswerIsJudged(t *testing.T) {
 	} {
 		w := good
 		c.change(&w)
-		if err := h.rejectionError(w, "u"); err == nil || c.want != nil && !errors.Is(err, c.want) {
+		if err := concludeAlone(h, w); err == nil || c.want != nil && !errors.Is(err, c.want) {
 			t.Errorf("%+v: %v, want %v", w, err, c.want)
 		}
 	}
@@ -207,4 +207,9 @@ func TestUnlistedPeersAreLimited(t *testing.T) {
 		}
 		return n == 2
 	})
+}
+
+// concludeAlone returns what the sender of h, which knows no other member, makes of the answer w.
+func concludeAlone(h hello, w helloReply) error {
+	return Party{Identity: ident.Identity{Cluster: h.cluster, Member: h.from}}.conclude(h, w, "u")
 }

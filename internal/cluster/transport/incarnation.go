@@ -27,9 +27,6 @@ const maxIncarnations = 1024
 // of returns the known incarnation of a member, or 0.
 func (i *incarnations) of(id ident.MemberID) uint64 { return (*i.known.Load())[id] }
 
-// incarnationsDiffer reports whether both incarnations are known and they differ.
-func incarnationsDiffer(one, other uint64) bool { return one != 0 && other != 0 && one != other }
-
 // check compares the incarnation of a member, the random id of its data directory, with the one seen at the
 // first contact, or stores it durably if this is the first. A different one is ErrPeerDataLost. 0, from older
 // releases, passes. If there are too many, members for which needed returns false are forgotten.

@@ -77,14 +77,15 @@ func (l *link) run(ctx context.Context) {
 			pause := gone.failed(l.p, err)
 			if refused := refusalOf(err); refused != nil {
 				pause = jitter(t.limits.RefusedBackoff)
-				if l.class == ClassUrgent && refused != ErrPeerDataLost && refused != ErrOtherFounding {
+				misdirected := refused == ErrWrongCluster || refused == ErrWrongMember || refused == ErrVersion
+				if l.class == ClassUrgent && misdirected { // settle reports the refusals that stop this member
 					t.handler.Refused(l.p.id, err)
 				}
 			} else if pause == 0 {
 				pause = backoff.next()
 			}
 			if l.class == ClassUrgent {
-				t.settle(err, l.p.urls())
+				t.settle(l.p.id, err, l.p.urls())
 				l.p.logUnreachable(err)
 				t.expireUnlisted(l.p)
 			}

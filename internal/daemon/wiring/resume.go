@@ -90,6 +90,7 @@ func (m *Member) resume() (b Bootstrap, err error) {
 	if err != nil {
 		return b, err
 	}
+	d.NoData = m.state != nil && len(members) == 0 && m.log.LastIndex() == 0 // files that do not open may have data
 	d.Restored, d.Recovers, d.Plan = m.marks.Restored, m.recoveryWaits(), m.marks.Recovery
 	return m.o.Resume(m.dir, d)
 }

@@ -31,14 +31,3 @@ func (l Lineage) Then(recovery uint64, known []uint64) Lineage {
 	l.Recoveries = append(slices.Clip(l.Recoveries), recovery)
 	return l
 }
-
-// Replaces reports whether a recovery in l has replaced the history of a directory. That directory has the lineage old,
-// and known has its own incarnation and those that it has met.
-func (l Lineage) Replaces(old Lineage, known []uint64) bool {
-	n := len(old.Recoveries)
-	if len(l.Recoveries) <= n || !slices.Equal(l.Recoveries[:n], old.Recoveries) {
-		return false
-	}
-	isOrigin := func(incarnation uint64) bool { return slices.Contains(l.Origins, incarnation) }
-	return n > 0 || slices.ContainsFunc(known, isOrigin)
-}

@@ -193,7 +193,7 @@ func (w *World) hostAt(url string) *host {
 }
 
 // Status implements survey.Network.
-func (p peerPages) Status(_ context.Context, url string) (s survey.Status, err error) {
+func (p peerPages) Status(_ context.Context, url string, _ time.Duration) (s survey.Status, err error) {
 	to, own := p.l.host.w.hostAt(url), p.l.early.Load()
 	p.l.host.listing.Lock()
 	late := p.l.host.listing.late

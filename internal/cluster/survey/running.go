@@ -1,0 +1,78 @@
+package survey
+
+import (
+	"context"
+	"slices"
+
+	"holdfast/internal/lib/ident"
+)
+
+// This file has the surveys of a running member. The functions without a Network are pure.
+
+// OtherClusters returns the answers of another history at the peer URLs in the settings of a running member. It asks
+// only those that belong to none of its own members, because the transport checks these. --initial-cluster may be long
+// out of date, so it counts only for a member that is alone, and only if the other cluster has a member at its URL.
+func OtherClusters(ctx context.Context, network Network, own Status, s Settings) []Answer {
+	if !s.Listed && len(own.Members) > 1 {
+		return nil
+	}
+	strangers := filter(without(s.Peers, s.URLs), func(url string) bool { return !own.hasMemberAt(url) })
+	return filter(askMore(ctx, network, longSilence, nil, strangers), func(a Answer) bool {
+		return a.runs() && !together(own.Identity, a.Identity) && (s.Listed || a.hasMemberAt(s.URLs...))
+	})
+}
+
+func (s *Status) hasMemberAt(urls ...string) bool {
+	return slices.ContainsFunc(s.Members, func(m Member) bool { return overlap(m.PeerURLs, urls) })
+}
+
+// AskRival is the survey that a hello with the peer at urls has asked for. rival is that peer's answer, which is empty
+// if there is none. The caller passes it to ReplacedIn.
+//
+// yield says whether this member must believe the rival, if that claims that it has lost its data or was removed. Only
+// a restored member does, and only if the rival has a quorum (V5). The quorum is counted from fresh answers, because a
+// member that was paused or cut off may still believe in its leader.
+func AskRival(ctx context.Context, network Network, own Status, urls []string) (rival Answer, yield bool) {
+	ask := func(urls []string) []Answer {
+		answers := askMore(ctx, network, longSilence, nil, urls[:min(len(urls), maxFollowed)])
+		return filter(answers, func(a Answer) bool {
+			return a.runs() && a.Cluster == own.Cluster && a.Member != own.Member
+		})
+	}
+	answers := ask(urls)
+	if len(answers) == 0 {
+		return Answer{}, false
+	}
+	// No quorum decides between the histories of a recovery. A restored cluster of one is its own quorum from the
+	// start, so that says nothing about the operator's intent.
+	if rival = answers[0]; !own.Restored || rival.Last() != own.Last() || own.Established(false) {
+		return rival, false
+	}
+	var others []string
+	for _, m := range rival.Members {
+		if m.ID != own.Member && m.ID != rival.Member {
+			others = append(others, m.PeerURLs...)
+		}
+	}
+	return rival, rival.hasMajorityIn(append(ask(others), rival))
+}
+
+// ReplacedIn returns the lineage of a running member whose recovery has replaced the history of this one (V6).
+func (s *Status) ReplacedIn(answers []Answer) (_ ident.Lineage, replaced bool) {
+	return replacedIn(s.Identity, answers)
+}
+
+// Established reports whether this member's cluster may hold acknowledged writes that must outlast a stranger's claim
+// (V8). listsOthers says that the member has a peer list with other members.
+//
+// A lone member without such a list is never established. It may be the emptied first member of a cluster that has
+// grown by "member add", and only strangers can tell it so (H1).
+func (s *Status) Established(listsOthers bool) bool {
+	return s.hadQuorum() && (len(s.Members) > 1 || listsOthers)
+}
+
+// hadQuorum reports whether the member's cluster has ever had a leader. Its members then publish their names, which may
+// be in the log alone after a crash.
+func (s *Status) hadQuorum() bool {
+	return s.Unapplied || slices.ContainsFunc(s.Members, func(m Member) bool { return m.Name != "" })
+}
