@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The one list of the releases. A RELEASE is "last", a version such as 0.2.0, or a commit.
+# The one list of the releases. A RELEASE is "last", "baseline", a version such as 0.2.0, or a commit.
 #
 #   released.sh                    lists the commits of the releases, the newest first
 #   released.sh RELEASE            builds the binary unless bin/releases has it, and prints its path
@@ -19,6 +19,7 @@ releases=(
 
 commit_of() {
 	local name=$1 release
+	[ "$name" != baseline ] || name=$(sed -n 's/^\tBaseline = "\(.*\)"$/\1/p' bench/gate/gate.go)
 	for release in "${releases[@]}"; do
 		if [ "$name" = last ] || [ "$name" = "${release#* }" ]; then
 			name=${release% *}

@@ -64,16 +64,24 @@ func ThisBuild() (Server, error) {
 	return Holdfast(binary), err
 }
 
-// LastRelease returns the binary that HOLDFAST_RELEASED names. Without that variable it returns the newest release,
-// which is built once for each checkout.
+// LastRelease returns the binary that HOLDFAST_RELEASED names, and without that variable the newest release.
 func LastRelease() (Server, error) {
-	binary := os.Getenv("HOLDFAST_RELEASED")
-	if binary == "" {
-		var err error
-		if binary, err = runInRepository("scripts/released.sh", "last"); err != nil {
-			return Server{}, err
-		}
+	if binary := os.Getenv("HOLDFAST_RELEASED"); binary != "" {
+		return releaseAt(binary)
 	}
+	return Released("last")
+}
+
+// Released returns a release by its version, such as 0.6.0. It is built once for each checkout.
+func Released(version string) (Server, error) {
+	binary, err := runInRepository("scripts/released.sh", version)
+	if err != nil {
+		return Server{}, err
+	}
+	return releaseAt(binary)
+}
+
+func releaseAt(binary string) (Server, error) {
 	binary, err := filepath.Abs(binary)
 	s := Holdfast(binary)
 	s.Name = "release"
