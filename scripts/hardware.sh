@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Compares this build with etcd and a release on models of users' disks and links. It needs root and an idle machine.
 # HARDWARE_PAIRS names pairs such as locks@regions, and each server is measured for HARDWARE_SECONDS (25) in each.
-# HARDWARE_BUILD (this checkout) and HARDWARE_RELEASE (last) are each a version, a commit or the path of a binary.
+# HARDWARE_BUILD (this checkout) and HARDWARE_RELEASE (baseline) are each a version, a commit or the path of a binary.
 # HARDWARE_ETCD is the path of another etcd than 3.7.
 set -euo pipefail
 cd "$(dirname "$0")/.."

@@ -6,6 +6,8 @@ import (
 	"io"
 	"slices"
 	"strings"
+
+	"holdfast/bench/gate"
 )
 
 // A measurer runs a pair with one server.
@@ -35,35 +37,40 @@ func compareAll(ctx context.Context, out io.Writer, pairs []pair, check func(pai
 	return passed
 }
 
-// compare returns the findings that two runs of a pair share (W4). The second run has the opposite order, so that a
-// machine that gets slower or faster does not hit the same server twice.
+// compare returns the findings that the paired runs of a pair share (W4).
 func compare(out io.Writer, p pair, measure measurer) ([]string, error) {
-	once := func(title string, order ...role) (findings []string, err error) {
+	return gate.Confirm(func(reversed bool) (_ []string, err error) {
+		order := []role{build, release, etcd}
+		if reversed {
+			slices.Reverse(order)
+		}
 		var results [roles]result
 		for _, r := range order {
 			if results[r], err = measure(p, r); err != nil {
 				return nil, fmt.Errorf("%s: %w", r, err)
 			}
 		}
-		report(out, title, results)
-		return judgePair(p.name, results), nil
+		report(out, p.title(reversed), results)
+		return append(judge(results), judgeBounds(boundsOf[p.name], results)...), nil
+	})
+}
+
+// title returns the heading of a run's table.
+func (p pair) title(again bool) string {
+	if again {
+		return p.name + ", again"
 	}
-	first, err := once(p.name, build, release, etcd)
-	if len(first) == 0 {
-		return nil, err
-	}
-	second, err := once(p.name+", again", etcd, release, build)
-	return slices.DeleteFunc(second, func(finding string) bool { return !slices.Contains(first, finding) }), err
+	return p.name
 }
 
 func report(out io.Writer, title string, results [roles]result) {
 	fmt.Fprintf(out, "\n%-36s %10s %10s %10s\n", title, build, release, etcd)
 	for _, f := range figuresOf(results) {
 		fmt.Fprintf(out, "  %-34s %10.1f %10.1f %10.1f", f.name, f.values[build], f.values[release], f.values[etcd])
-		for _, other := range f.worseThan() {
-			fmt.Fprintf(out, "  (%s allows %.1f)", other, f.margins[other].limit(f.values[other]))
-		}
-		if len(f.margins) == 0 {
+		switch {
+		case f.isWorse():
+			fmt.Fprint(out, "  (worse than the release)")
+		case f.rule == nil:
 			fmt.Fprint(out, "  (not judged)")
 		}
 		fmt.Fprintln(out)

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"holdfast/bench/gate"
 	"holdfast/bench/stats"
 )
 
@@ -14,77 +15,73 @@ import (
 type role int
 
 const (
-	build role = iota // under test
-	release
-	etcd
+	build   role = iota // under test
+	release             // gate.Baseline, unless a flag names another
+	etcd                // its figures show the trend
 	roles
 )
 
 func (r role) String() string { return [roles]string{"build", "release", "etcd"}[r] }
-
-// A margin allows the build another server's figure times factor, plus slack. docs/dev/hardware.md states them all.
-type margin struct{ factor, slack float64 }
-
-func (m margin) limit(other float64) float64 { return other*m.factor + m.slack }
-
-// failureMargin has no slack: where another server fails no request, the build may fail none.
-var failureMargin = margin{factor: 1.25}
-
-// mostFailures is the percentage of a kind of request that may fail beside servers that fail more.
-const mostFailures = 1
 
 // percentiles are in ms. One that rests on too few requests is mostly chance, so it is left out.
 var percentiles = []struct {
 	name     string
 	share    float64
 	requests int
-	margin
+	noise    float64
 }{
-	{"median", 0.5, 1, margin{1.25, 1}},
-	{"p90", 0.9, 50, margin{1.5, 5}},
-	{"p99", 0.99, 200, margin{2, 20}},
+	{"median", 0.5, 1, gate.MedianNoise},
+	{"p90", 0.9, 50, gate.P90Noise},
+	{"p99", 0.99, 200, gate.P99Noise},
 }
 
-// renewalSlack is by how many ms more a renewal may be slower than etcd's. Holdfast stores renewals, and etcd does not.
-// It covers a commit across regions.
-const renewalSlack = 100
+// A rule reports whether the build's figure counts against it, beside the release's. docs/dev/hardware.md states all.
+type rule func(ours, released float64) bool
 
-// lessWork is by how many percentage points more the release must fail a kind of request until its costs say nothing.
-const lessWork = 10
+func timeRule(noise float64) rule {
+	return func(ours, released float64) bool { return gate.Slower(ours, released, noise) }
+}
 
-var costMargins = [len(costs{})]struct {
+// countRule bounds a count by the release's. Counts vary less than times do.
+func countRule(slack float64) rule {
+	return func(ours, released float64) bool { return ours > 1.15*released+slack }
+}
+
+// failureRule has no slack, because no work has a fault: where the release fails no request, the build may fail none.
+func failureRule(ours, released float64) bool {
+	return gate.MoreOften([]float64{ours}, []float64{released})
+}
+
+var costRules = [len(costs{})]struct {
 	name string
-	margin
+	rule rule
 }{
-	flushes:         {"syncs a second", margin{1.15, 0.5}},
-	writtenKB:       {"kB written a second", margin{1.15, 10}},
-	cpuMilliseconds: {"ms of CPU a second", margin{1.2, 1}},
-	zeroKB:          {"kB of zeros in all", margin{1.15, 500}},
+	flushes:         {"syncs a second", countRule(0.5)},
+	writtenKB:       {"kB written a second", countRule(10)},
+	cpuMilliseconds: {"ms of CPU a second", timeRule(1)},
+	zeroKB:          {"kB of zeros in all", countRule(500)},
 }
 
-// sentFigure has no margin, because a server may spend bytes to save round trips.
+// sentFigure has no rule, because a server may spend bytes to save round trips.
 const sentFigure = "kB sent to other sites a second"
 
 // A figure is one row of the report. Less is better.
 type figure struct {
-	name    string
-	values  [roles]float64
-	margins map[role]margin // for the servers against which it is judged
+	name   string
+	values [roles]float64
+	// unknown is set for a server that has got to too few requests of this kind. Its value then means nothing.
+	unknown [roles]bool
+	rule    rule // nil for a trend
 }
 
 // figuresOf returns the figures of one run of a pair.
 func figuresOf(results [roles]result) (figures []figure) {
-	releaseDidLess := false
 	for _, kind := range kindsOf(results) {
-		failed := failureFigure(results, kind)
-		figures = append(append(figures, failed), latencyFigures(results, kind)...)
-		releaseDidLess = releaseDidLess || failed.values[release] > failed.values[build]+lessWork
+		figures = append(figures, failureFigure(results, kind))
+		figures = append(figures, latencyFigures(results, kind)...)
 	}
-	for i, cost := range costMargins {
-		f := figure{name: cost.name}
-		if !releaseDidLess { // requests that it has turned away have cost it nothing
-			f.margins = map[role]margin{release: cost.margin}
-		}
+	for i, cost := range costRules {
+		f := figure{name: cost.name, rule: cost.rule}
 		for r := range roles {
 			f.values[r] = results[r].costs[i]
 		}
@@ -109,7 +106,7 @@ func kindsOf(results [roles]result) (kinds []string) {
 }
 
 func failureFigure(results [roles]result, kind string) figure {
-	f := figure{name: kind + ": % failed", margins: map[role]margin{release: failureMargin, etcd: failureMargin}}
+	f := figure{name: kind + ": % failed", rule: failureRule}
 	for r := range roles {
 		f.values[r] = 100 // if the server has never got as far as this request
 		if o := results[r].outcomes[kind]; o.count > 0 {
@@ -121,21 +118,19 @@ func failureFigure(results [roles]result, kind string) figure {
 
 func latencyFigures(results [roles]result, kind string) (figures []figure) {
 	for _, p := range percentiles {
-		ours := results[build].outcomes[kind].took
-		if len(ours) < p.requests {
+		f := figure{name: fmt.Sprintf("%s: %s in ms", kind, p.name)}
+		for r := range roles {
+			took := results[r].outcomes[kind].took
+			f.values[r] = stats.Milliseconds(stats.Percentile(took, p.share))
+			f.unknown[r] = len(took) < p.requests
+		}
+		if f.unknown[build] {
 			continue
 		}
-		f := figure{name: fmt.Sprintf("%s: %s in ms", kind, p.name), margins: map[role]margin{}}
-		for r := range roles {
-			took, m := results[r].outcomes[kind].took, p.margin
-			f.values[r] = stats.Milliseconds(stats.Percentile(took, p.share))
-			if r == etcd && kind == renewal {
-				m.slack += renewalSlack
-			}
-			if r != build && len(took) >= p.requests {
-				m.slack += samplingError(ours, p.share, -1) + samplingError(took, p.share, +1)
-				f.margins[r] = m
-			}
+		if !f.unknown[release] {
+			// A disk that stalls now and then makes a percentile jump if one more request meets a stall.
+			ours, released := results[build].outcomes[kind].took, results[release].outcomes[kind].took
+			f.rule = timeRule(p.noise + samplingError(ours, p.share, -1) + samplingError(released, p.share, +1))
 		}
 		figures = append(figures, f)
 	}
@@ -148,34 +143,19 @@ func samplingError(took []time.Duration, share, direction float64) float64 {
 	return stats.Milliseconds((stats.Percentile(took, moved) - stats.Percentile(took, share)).Abs())
 }
 
-// worseThan returns the servers against which the build is beyond the margin.
-func (f figure) worseThan() (others []role) {
-	for r := range roles {
-		if m, judged := f.margins[r]; judged && f.values[build] > m.limit(f.values[r]) {
-			others = append(others, r)
-		}
-	}
-	return others
-}
-
-func worse(figure string, than role) string {
-	return fmt.Sprintf("%s is worse than with %s", figure, than)
-}
+func (f figure) isWorse() bool { return f.rule != nil && f.rule(f.values[build], f.values[release]) }
 
 // judge returns a sentence for each way in which the build is worse. They have no numbers, so runs can be compared.
 func judge(results [roles]result) (findings []string) {
 	for _, f := range figuresOf(results) {
-		for _, other := range f.worseThan() {
-			findings = append(findings, worse(f.name, other))
+		if f.isWorse() {
+			findings = append(findings, f.name+" is worse than with the release")
 		}
 	}
-	// No work has a fault. Without this rule, failures would pass wherever both other servers are overloaded.
+	// A work that fails with the release too measures nothing.
 	for _, kind := range kindsOf(results) {
-		switch o := results[build].outcomes[kind]; {
-		case o.failed == o.count:
+		if o := results[build].outcomes[kind]; o.failed == o.count {
 			findings = append(findings, kind+" never succeeds")
-		case o.failed*100 > o.count*mostFailures:
-			findings = append(findings, kind+" fails too often, whatever the other servers do")
 		}
 	}
 	return findings

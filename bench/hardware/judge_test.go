@@ -23,44 +23,38 @@ func with(kind string, o outcome) result { return result{outcomes: map[string]ou
 
 func costing(r result, c costs) result { return result{outcomes: r.outcomes, costs: c} }
 
-// Each margin passes what is within it, and fails what is beyond it.
+// Each rule passes what is within it, and fails what is beyond it. etcd's figures decide nothing.
 func TestJudge(t *testing.T) {
 	put := func(o outcome) result { return with("put", o) }
-	renew := func(milliseconds time.Duration) result { return with(renewal, timed(1000, milliseconds)) }
+	worse := func(figures ...string) (findings []string) {
+		for _, f := range figures {
+			findings = append(findings, f+" is worse than with the release")
+		}
+		return findings
+	}
 	good, slow := put(timed(0, 0)), put(timed(1000, 500))
-	cheap, dear := costs{100, 100, 100, 1000}, costs{116, 126, 122, 1660}
+	cheap := costing(good, costs{100, 100, 100, 1000})
 	for _, c := range []struct {
 		name                 string
 		build, release, etcd result
 		want                 []string
 	}{
 		{"equal", good, good, good, nil},
-		{"a little slower", put(timed(1000, 13)), good, good, nil},
-		{"median", put(timed(1000, 14)), slow, good, []string{"put: median in ms is worse than with etcd"}},
-		{"p90", put(timed(110, 21)), good, slow, []string{"put: p90 in ms is worse than with release"}},
-		{"p99", put(timed(15, 41)), good, slow, []string{"put: p99 in ms is worse than with release"}},
+		{"a little slower", put(timed(1000, 15)), good, good, nil},
+		{"median", put(timed(1000, 16)), good, slow, worse("put: median in ms")},
+		{"p90", put(timed(110, 20)), good, slow, worse("put: p90 in ms")},
+		{"p99", put(timed(15, 35)), good, slow, worse("put: p99 in ms")},
 		{"within the sampling error", put(timed(12, 500)), good, good, nil},
-		{"one failure", put(failing(1)), put(failing(1)), good, []string{"put: % failed is worse than with etcd"}},
-		{"more failures", put(failing(9)), put(failing(7)), put(failing(8)),
-			[]string{"put: % failed is worse than with release"}},
-		{"overloaded others", put(failing(11)), put(failing(500)), put(failing(900)),
-			[]string{"put fails too often, whatever the other servers do"}},
+		{"only etcd is faster", slow, slow, good, nil},
+		{"one failure", put(failing(1)), good, put(failing(9)), worse("put: % failed")},
+		{"more failures", put(failing(9)), put(failing(7)), good, worse("put: % failed")},
+		{"the release fails as often", put(failing(100)), put(failing(90)), good, nil},
 		{"all servers fail", put(failing(1000)), put(failing(1000)), result{}, []string{"put never succeeds"}},
-		{"never reached", result{}, result{}, good,
-			[]string{"put: % failed is worse than with etcd", "put never succeeds"}},
+		{"never reached", result{}, result{}, good, []string{"put never succeeds"}},
 		{"the others never reach it", good, result{}, result{}, nil},
-		{"stored renewals", renew(113), renew(113), renew(10), nil},
-		{"slow renewals", renew(114), renew(114), renew(10), []string{"renew: median in ms is worse than with etcd"}},
-		{"slower renewals", renew(14), renew(10), renew(10),
-			[]string{"renew: median in ms is worse than with release"}},
-		{"only etcd is cheaper", costing(good, costs{115, 124, 120, 1640}), costing(good, cheap), good, nil},
-		{"costs have risen", costing(good, dear), costing(good, cheap), good, []string{
-			"syncs a second is worse than with release",
-			"kB written a second is worse than with release",
-			"ms of CPU a second is worse than with release",
-			"kB of zeros in all is worse than with release",
-		}},
-		{"the release has done less", costing(good, dear), costing(put(failing(101)), cheap), good, nil},
+		{"only etcd is cheaper", costing(good, costs{115, 124, 150, 1640}), cheap, good, nil},
+		{"costs have risen", costing(good, costs{116, 126, 151, 1660}), cheap, good,
+			worse("syncs a second", "kB written a second", "ms of CPU a second", "kB of zeros in all")},
 	} {
 		if got := judge([roles]result{c.build, c.release, c.etcd}); !slices.Equal(got, c.want) {
 			t.Errorf("%s: got %q, want %q", c.name, got, c.want)

@@ -1,10 +1,10 @@
-// Command hardware runs ordinary work on models of users' disks and links, and compares this build with etcd and with
-// the last release. docs/dev/hardware.md describes its use.
+// Command hardware runs ordinary work on models of users' disks and links, and compares this build with the baseline
+// of package gate and with etcd. docs/dev/hardware.md describes its use.
 //
 //	W1  All servers get the same requests at the same times, on new hardware, with their default settings.
 //	W2  A slow server does not delay later requests, except those of the sequential client.
 //	W3  A failed request counts as having taken the whole time limit, so failing never looks fast.
-//	W4  A pair fails if the same figure is beyond its margin, against the same server, in two runs.
+//	W4  A pair fails if the same figure is beyond its limit in two runs.
 //
 // It exits with 1 if a pair fails or cannot be measured, and with 2 if it cannot begin.
 package main
@@ -22,6 +22,7 @@ import (
 	"syscall"
 	"time"
 
+	"holdfast/bench/gate"
 	"holdfast/bench/record"
 	"holdfast/internal/testkit/hardware"
 	"holdfast/internal/testkit/launch"
@@ -29,7 +30,7 @@ import (
 
 var (
 	buildFlag   = flag.String("build", "", "the `binary` under test (default: this checkout)")
-	releaseFlag = flag.String("release", "", "the `binary` of a release (default: the last one)")
+	releaseFlag = flag.String("release", "", "the `binary` of a release (default: "+gate.Baseline+")")
 	etcdFlag    = flag.String("etcd", "", "the `binary` of etcd (default: 3.7, built from source)")
 	lengthFlag  = flag.Duration("length", 25*time.Second, "how long each server is measured in each pair")
 )
@@ -106,9 +107,10 @@ func findServers(compares bool) (servers [roles]launch.Server, err error) {
 	if err = find(build, launch.Holdfast(*buildFlag), launch.ThisBuild); !compares {
 		return servers, err
 	}
+	baseline := func() (launch.Server, error) { return launch.Released(gate.Baseline) }
 	err = errors.Join(
 		err,
-		find(release, launch.Holdfast(*releaseFlag), launch.LastRelease),
+		find(release, launch.Holdfast(*releaseFlag), baseline),
 		find(etcd, launch.Etcd(*etcdFlag), func() (launch.Server, error) { return launch.EtcdVersion("3.7") }),
 	)
 	return servers, err

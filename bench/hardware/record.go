@@ -2,7 +2,6 @@ package main
 
 import (
 	"io"
-	"strings"
 
 	"holdfast/bench/record"
 )
@@ -24,8 +23,7 @@ func recorded(results [roles]result) record.Figures {
 	figures := record.NewFigures()
 	for _, f := range figuresOf(results) {
 		figures.Holdfast[f.name] = f.values[build]
-		// A latency is not judged if etcd has got to too few such requests. Its value then means nothing.
-		if _, judged := f.margins[etcd]; judged || !strings.HasSuffix(f.name, " in ms") {
+		if !f.unknown[etcd] {
 			figures.Etcd[f.name] = f.values[etcd]
 		}
 	}

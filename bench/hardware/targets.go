@@ -8,25 +8,23 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"slices"
 	"syscall"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"holdfast/bench/gate"
 	"holdfast/bench/stats"
 	"holdfast/internal/testkit/hardware"
 	"holdfast/internal/testkit/launch"
 )
 
-// A target is a work that only this build can do, so it is judged by a fixed limit. It returns what misses that.
+// A target is a work that runs with this build alone, and has its own limit. It returns what misses that.
 type target func(ctx context.Context, t trial) (findings []string, err error)
 
 const (
 	// siteSize is the number of members at each site.
 	siteSize = 3
-	// observerCost is the factor by which observers may raise the median latency of the voters' writes.
-	observerCost = 1.1
 	// recoveryLimit is the time from the start of a survivor to its first write.
 	recoveryLimit = 15 * time.Second
 )
@@ -99,12 +97,7 @@ func besideObservers(prepare func(context.Context, *launch.Cluster) error) targe
 		return findings, err
 	}
 	return func(ctx context.Context, t trial) ([]string, error) {
-		first, err := once(ctx, t, t.name)
-		if len(first) == 0 || err != nil {
-			return nil, err
-		}
-		second, err := once(ctx, t, t.name+", again")
-		return slices.DeleteFunc(second, func(finding string) bool { return !slices.Contains(first, finding) }), err
+		return gate.Confirm(func(again bool) ([]string, error) { return once(ctx, t, t.title(again)) })
 	}
 }
 
@@ -143,9 +136,9 @@ func judgeObservers(out io.Writer, with, without map[string]outcome) (findings [
 	for _, kind := range voterWrites {
 		got := stats.Milliseconds(stats.Percentile(with[kind].took, 0.5))
 		base := stats.Milliseconds(stats.Percentile(without[kind].took, 0.5))
-		fmt.Fprintf(out, "  %-34s %10.2f %10.2f  (at most %.2f)\n", kind+", median ms", got, base, base*observerCost)
-		if got > base*observerCost {
-			findings = append(findings, kind+": observers raise the median latency by over 10 %")
+		fmt.Fprintf(out, "  %-34s %10.2f %10.2f\n", kind+", median ms", got, base)
+		if gate.Slower(got, base, 0) {
+			findings = append(findings, kind+": observers raise the median latency")
 		}
 		if failed := with[kind].failed + without[kind].failed; failed > 0 {
 			fmt.Fprintf(out, "  %s: %d failed; first: %v\n", kind, failed,
@@ -173,8 +166,13 @@ func harmObservers(ctx context.Context, c *launch.Cluster) error {
 	return errors.Join(errFull, errDead, dead.Signal(syscall.SIGSTOP), slow.Device().Become(model))
 }
 
-// loseSite silences the main site of a cluster with passwords and an archive, and recovers it at an observer.
-func loseSite(ctx context.Context, t trial) (findings []string, err error) {
+// loseSite fails if a recovery takes too long in two runs (W4).
+func loseSite(ctx context.Context, t trial) ([]string, error) {
+	return gate.Confirm(func(again bool) ([]string, error) { return loseSiteOnce(ctx, t, t.title(again)) })
+}
+
+// loseSiteOnce silences the main site of a cluster with passwords and an archive, and recovers it at an observer.
+func loseSiteOnce(ctx context.Context, t trial, title string) (findings []string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, setupTimeout)
 	defer cancel()
 	err = t.onSites(ctx, siteSize, true, func(c *launch.Cluster) error {
@@ -209,7 +207,7 @@ func loseSite(ctx context.Context, t trial) (findings []string, err error) {
 			return err
 		}
 		took := time.Since(started)
-		fmt.Fprintf(t.out, "\n%s\n  %-34s %10.1f  (not judged)\n  %-34s %10.1f  (at most %.1f)\n", t.name,
+		fmt.Fprintf(t.out, "\n%s\n  %-34s %10.1f  (not judged)\n  %-34s %10.1f  (at most %.1f)\n", title,
 			"holdfast recover, s", started.Sub(began).Seconds(),
 			"from the start to a write, s", took.Seconds(), recoveryLimit.Seconds())
 		if took > recoveryLimit {

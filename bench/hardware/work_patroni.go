@@ -8,9 +8,6 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// renewal is the kind of request that renews a lease and waits for the response.
-const renewal = "renew"
-
 // patroni is one PostgreSQL cluster with Patroni's default times. In each round a node renews its lease and publishes
 // its position, and the primary also writes the cluster's status. All nodes watch. It uses gRPC; Patroni uses JSON.
 func patroni(ctx context.Context, l *load) (func(), error) {
@@ -37,7 +34,7 @@ func patroni(ctx context.Context, l *load) (func(), error) {
 			})
 		}
 		flows = append(flows, flow{round, func(n int) {
-			l.request(ctx, renewal, func(ctx context.Context) error {
+			l.request(ctx, "renew", func(ctx context.Context) error {
 				return errorOf(client.KeepAliveOnce(ctx, lease.ID))
 			})
 			publish(fmt.Sprint("members/", node), n, clientv3.WithLease(lease.ID))
