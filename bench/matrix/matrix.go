@@ -1,5 +1,5 @@
 // Package matrix runs real client libraries through every fault, on Holdfast, etcd and an earlier release at the same
-// time. It prints each cell in which Holdfast does worse.
+// time. It prints each cell in which Holdfast does worse, and fails for those that package gate does not excuse.
 package matrix
 
 import (
@@ -41,9 +41,10 @@ func Run(args []string) error {
 	flags := flag.NewFlagSet("bench "+Command, flag.ExitOnError)
 	pattern := flags.String("scenes", "", `a regular expression on names such as "follower-cut 2.5s"; see -list`)
 	list := flags.Bool("list", false, "print the names of the scenes, and run none")
-	release := flags.String("release", "", "the holdfast program of an earlier release, as a further comparison")
+	release := flags.String("release", "",
+		"the holdfast program of an earlier release; failed calls and lost leases that it has as often do not count")
 	parallel := flags.Int("parallel", 2, "how many scenes run at the same time")
-	flags.IntVar(&m.repeats, "repeats", 3, "how often a scene runs if its fault is random, or if its first run has a worse cell")
+	flags.IntVar(&m.repeats, "repeats", 5, "how often a scene runs at most; it runs again while it has a worse cell")
 	binary := flags.String("holdfast", os.Getenv("HOLDFAST_BINARY"),
 		"the holdfast program (default: built from the module around this one)")
 	flags.StringVar(&m.dir, "logs", "", "a directory in which the logs of all runs are kept")
@@ -124,7 +125,7 @@ func (m *matrix) judge(ctx context.Context, s scene) bool {
 	runs := make([][]map[string]harm, len(m.compared))
 	var lines string
 	var worse int
-	for n := range m.repeats {
+	for range m.repeats {
 		var compared errgroup.Group
 		for i := range runs {
 			compared.Go(func() error {
@@ -137,7 +138,7 @@ func (m *matrix) judge(ctx context.Context, s scene) bool {
 			fmt.Printf("%s: did not run: %v\n", s, err)
 			return false
 		}
-		if lines, worse = m.compareRuns(s, runs); n == 0 && worse == 0 && !strings.Contains(s.fault.Name, "loss") {
+		if lines, worse = m.compareRuns(runs); worse == 0 {
 			break
 		}
 	}

@@ -10,7 +10,6 @@ import (
 
 	"holdfast/bench/faults"
 	"holdfast/bench/systems"
-	"holdfast/internal/testkit/launch"
 )
 
 // TestMain runs the tests in the module's directory, from which the clients are found.
@@ -64,52 +63,40 @@ func TestMatrix(t *testing.T) {
 	}
 }
 
+// etcd's harm is the bound. A release excuses failed calls and lost leases, and nothing else.
 func TestWorseCells(t *testing.T) {
+	m := matrix{compared: make([]systems.System, 3)}
 	for _, c := range []struct {
-		kind         int
-		ours, theirs []int
-		worse        bool
+		kind                int
+		ours, etcd, release []int
+		verdict             string
 	}{
-		{failedCalls, []int{1}, []int{0}, true},
-		{failedCalls, []int{42}, []int{40}, false},
-		{failedCalls, []int{45, 0, 50}, []int{40, 30, 20}, true},
-		{lostLeases, []int{1, 0, 0}, []int{0, 0, 0}, false},
-		{wrongReads, []int{0, 0, 1}, []int{1, 1, 1}, true},
-		{deadWatches, []int{2, 0, 2}, []int{1, 0, 0}, true},
+		{failedCalls, []int{1, 1}, []int{0, 0}, []int{0, 0}, "WORSE"},
+		{failedCalls, []int{1, 1}, []int{0, 0}, []int{0, 1}, "trend"},
+		{failedCalls, []int{42}, []int{40}, []int{0}, "trend"},
+		{failedCalls, []int{60}, []int{40}, []int{45}, "WORSE"},
+		{failedCalls, []int{40}, []int{40}, []int{45}, ""},
+		{lostLeases, []int{1, 0}, []int{0, 0}, []int{0, 0}, "trend"},
+		{lostLeases, []int{1}, []int{0}, []int{1}, "trend"},
+		{lostLeases, []int{3}, []int{0}, []int{1}, "WORSE"},
+		{wrongReads, []int{0, 0, 1}, []int{1, 1, 1}, []int{1, 1, 1}, "WORSE"},
+		{deadWatches, []int{2, 0, 2}, []int{1, 0, 0}, []int{2, 2, 2}, "WORSE"},
+		{deadWatches, []int{2}, []int{2}, []int{2}, ""},
 	} {
-		if isWorse(c.kind, c.ours, c.theirs) != c.worse {
-			t.Errorf("%+v", c)
-		}
-	}
-}
-
-// A known cell is still printed, and excuses neither more harm nor another kind.
-func TestKnownCells(t *testing.T) {
-	m := matrix{compared: []systems.System{{Server: launch.Server{Name: "holdfast"}},
-		{Server: launch.Server{Name: "etcd"}}}}
-	for known, allowed := range knownCells {
-		scenes, err := chooseScenes("^" + known.scene + "$")
-		if err != nil {
-			t.Fatal(err)
-		}
-		runs := [][]map[string]harm{{{known.client: {1, 1, 1}}}, {{known.client: {}}}}
-		if lines, worse := m.compareRuns(scenes[0], runs); worse != 2 || strings.Count(lines, "known") != 1 {
-			t.Errorf("%v: %d cells are worse:\n%s", known, worse, lines)
-		}
-		greatest := harm{
-			failedCalls: int(scenes[0].course.lasts / callInterval),
-			lostLeases:  len(leasesOf(known.client)),
-		}
-		for _, c := range []struct{ ours, theirs int }{
-			{allowed.excess + 1, 0},
-			{allowed.most + 1, max(0, allowed.most-3)},
-			{greatest[known.kind], 0},
-		} {
-			runs[0][0][known.client] = harm{c.ours, c.ours, c.ours}
-			runs[1][0][known.client] = harm{c.theirs, c.theirs, c.theirs}
-			if lines, worse := m.compareRuns(scenes[0], runs); worse != 3 {
-				t.Errorf("%v with %+v: %d cells are worse:\n%s", known, c, worse, lines)
+		runs := make([][]map[string]harm, len(m.compared))
+		for i, counts := range [][]int{c.ours, c.etcd, c.release} {
+			for _, count := range counts {
+				var h harm
+				h[c.kind] = count
+				runs[i] = append(runs[i], map[string]harm{"client": h})
 			}
+		}
+		lines, worse := m.compareRuns(runs)
+		if verdict, _, _ := strings.Cut(strings.TrimSpace(lines), " "); verdict != c.verdict {
+			t.Errorf("%+v gives %q", c, lines)
+		}
+		if (worse > 0) != (c.verdict == "WORSE") {
+			t.Errorf("%+v has %d cells that block", c, worse)
 		}
 	}
 }
