@@ -64,7 +64,7 @@ jobs:
     env:
       GOTOOLCHAIN: auto # Kubernetes 1.38 needs Go 1.27
       DISK_FAULTS_COUNT: 2 # each week has new seeds
-      ENDURANCE_WITH: previous etcd
+      ENDURANCE_WITH: baseline etcd
       ENDURANCE_MEGABYTES: 4 # at the default rate, 0.4.0 could fill the runner's disk
     steps:
       - uses: actions/checkout@v5
@@ -88,7 +88,7 @@ jobs:
           name: endurance
           path: |
             bin/endurance.svg
-            /tmp/holdfast-endurance-*/*/*.log
+            /tmp/holdfast-endurance-*/*/*/*.log
 
   deployments:
     needs: list

@@ -5,8 +5,10 @@
 //	    that is kept alive stays.
 //	E2  No store exceeds twice the retained data plus 256 MiB, as docs/operations/sizing.md promises.
 //	E3  Memory, descriptors and the CPU time of a request do not keep rising.
-//	E4  It is no worse than the previous release, if that runs too.
+//	E4  It is not clearly worse than a release, if one runs too.
 //	E5  It carries at least half of the load. Otherwise the other rules would say little.
+//
+// A time violates E3 or E4 only if it does so in a second run too (gate.G4).
 package endurance
 
 import (
@@ -18,11 +20,14 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"slices"
+	"strings"
 	"syscall"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
+	"holdfast/bench/gate"
 	"holdfast/bench/systems"
 )
 
@@ -48,7 +53,7 @@ func Run(args []string) error {
 	flags.Uint64Var(&e.seed, "seed", rand.Uint64(), "chooses the faults and the keys")
 	flags.StringVar(&e.binary, "holdfast", os.Getenv("HOLDFAST_BINARY"),
 		"the holdfast program (default: built from the module around this one)")
-	flags.StringVar(&e.previous, "previous", "", "the program of the previous release, which then runs too")
+	flags.StringVar(&e.previous, "previous", "", "the program of an earlier release, which then runs too")
 	flags.BoolVar(&e.etcd, "etcd", false, "run etcd too")
 	flags.StringVar(&e.dir, "dir", os.TempDir(), "where the data goes; after a failure, the members' logs stay there")
 	flags.StringVar(&e.chart, "chart", "", "draw disk and memory over time into this SVG file")
@@ -100,22 +105,45 @@ func (e endurance) compare(ctx context.Context) error {
 		}
 		compared = append(compared, other)
 	}
-	var runs []*enduranceRun
-	for _, s := range compared {
-		r := &enduranceRun{system: s.Name, lasting: e.lasting, megabytes: e.megabytes}
-		if r.err = e.run(ctx, s, r); ctx.Err() != nil {
-			return ctx.Err()
+	findings, err := gate.Confirm(func(again bool) ([]string, error) {
+		if again && e.etcd { // its figures decide nothing
+			compared = compared[:len(compared)-1]
 		}
-		runs = append(runs, r)
-	}
-	err = errors.Join(writeEnduranceTable(os.Stdout, runs), runs[0].judge())
-	if e.previous != "" {
-		err = errors.Join(err, runs[0].noWorseThan(runs[1]))
-	}
-	if e.chart != "" {
-		err = errors.Join(err, os.WriteFile(e.chart, enduranceChart(runs), 0o644))
+		return e.compareOnce(ctx, compared, again)
+	})
+	if len(findings) > 0 {
+		return fmt.Errorf("in %d runs: %s", gate.Pairs, strings.Join(findings, "; "))
 	}
 	return err
+}
+
+// compareOnce runs each system. It returns the findings about times, and any other violation as an error.
+func (e endurance) compareOnce(ctx context.Context, compared []systems.System, reversed bool) ([]string, error) {
+	var err error
+	if e.dir, err = os.MkdirTemp(e.dir, "run-"); err != nil {
+		return nil, err
+	}
+	order := slices.All(compared)
+	if reversed {
+		order = slices.Backward(compared)
+	}
+	runs := make([]*enduranceRun, len(compared))
+	for i, s := range order {
+		runs[i] = &enduranceRun{system: s.Name, lasting: e.lasting, megabytes: e.megabytes}
+		if runs[i].err = e.run(ctx, s, runs[i]); ctx.Err() != nil {
+			return nil, ctx.Err()
+		}
+	}
+	err = errors.Join(writeEnduranceTable(os.Stdout, runs), runs[0].judge())
+	var release *enduranceRun
+	if e.previous != "" {
+		release = runs[1]
+		err = errors.Join(err, runs[0].noWorseThan(release))
+	}
+	if e.chart != "" && !reversed {
+		err = errors.Join(err, os.WriteFile(e.chart, enduranceChart(runs), 0o644))
+	}
+	return runs[0].slowTimes(release), err
 }
 
 // run runs one system, and adds the readings to r. It ends at the first violation of E1.

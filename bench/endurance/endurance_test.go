@@ -58,19 +58,25 @@ func TestEnduranceRules(t *testing.T) {
 		want   string
 		change func(r *reading, minute float64)
 	}{
-		{"<nil>", func(r *reading, m float64) { r.members[0].memory = int64(min(m, 15) * 15e6) }},
-		{"<nil>", shrinks(10, 14)},
+		{"<nil> []", func(r *reading, m float64) { r.members[0].memory = int64(min(m, 15) * 15e6) }},
+		{"<nil> []", shrinks(10, 14)},
 		{"the bound is 268 MB", shrinks(10, 16)},
 		{"the bound is 468 MB", func(r *reading, _ float64) { r.members[2].store = 470e6 }},
 		{"leader's memory, MB keeps rising", func(r *reading, m float64) { r.members[0].memory += int64(m * 4e6) }},
 		{"follower's descriptors keeps rising", func(r *reading, m float64) { r.members[1].descriptors += int(2 * m) }},
-		{"µs keeps rising", func(r *reading, m float64) { r.members[0].cpu += time.Duration(m * m * 2e8) }},
+		{"<nil> [the leader's CPU per request, µs keeps rising",
+			func(r *reading, m float64) { r.members[0].cpu += time.Duration(m * m * 2e8) }},
+		{"<nil> []", func(r *reading, _ float64) { r.members[0].cpu = r.members[0].cpu * 14 / 10 }},
+		{"<nil> [the leader's CPU per request, µs is worse", func(r *reading, _ float64) { r.members[0].cpu *= 2 }},
+		{"<nil> []", func(r *reading, _ float64) { r.written = r.written * 7 / 10 }},
+		{"<nil> [the write rate is worse", func(r *reading, _ float64) { r.written = r.written * 6 / 10 }},
 		{"only 2.0 of 8 MB", func(r *reading, _ float64) { r.written /= 4 }},
-		{"300.0, but the previous release has 200.0", func(r *reading, _ float64) { r.members[1].memory = 300e6 }},
+		{"300.0, but the release has 200.0", func(r *reading, _ float64) { r.members[1].memory = 300e6 }},
 		{"failed attempts", func(r *reading, _ float64) { r.failed = r.served / 100 }},
 	} {
 		run := steadyRun(c.change)
-		if got := fmt.Sprint(errors.Join(run.judge(), run.noWorseThan(previous))); !strings.Contains(got, c.want) {
+		got := fmt.Sprint(errors.Join(run.judge(), run.noWorseThan(previous)), run.slowTimes(previous))
+		if !strings.Contains(got, c.want) {
 			t.Errorf("case %d: %q lacks %q", i, got, c.want)
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"text/tabwriter"
 	"time"
 
+	"holdfast/bench/gate"
 	"holdfast/bench/stats"
 )
 
@@ -17,22 +18,21 @@ const (
 	boundSlack  = 256 << 20
 	// Caches and live data grow in the first third of a run. A shorter run than this has no steady part after that.
 	shortestTrend = 15 * time.Minute
-	// tolerance is the factor by which equal runs differ.
-	tolerance = 1.25
 )
 
 // A resource is something that a member must not need ever more of.
 type resource struct {
 	name  string
 	slack float64 // a difference that does not count
+	time  bool    // it follows the speed of the machine, so it is judged by gate.G4
 	// of returns its use between two readings.
 	of func(before, now reading, member int) float64
 }
 
 var resources = []resource{
-	{"memory, MB", 16, func(_, now reading, i int) float64 { return float64(now.members[i].memory) / 1e6 }},
-	{"descriptors", 20, func(_, now reading, i int) float64 { return float64(now.members[i].descriptors) }},
-	{"CPU per request, µs", 0, func(before, now reading, i int) float64 {
+	{"memory, MB", 16, false, func(_, now reading, i int) float64 { return float64(now.members[i].memory) / 1e6 }},
+	{"descriptors", 20, false, func(_, now reading, i int) float64 { return float64(now.members[i].descriptors) }},
+	{"CPU per request, µs", 0, true, func(before, now reading, i int) float64 {
 		return stats.Microseconds(now.members[i].cpu-before.members[i].cpu) / float64(max(1, now.served-before.served))
 	}},
 }
@@ -93,7 +93,7 @@ func (r *enduranceRun) rate() float64 {
 	return float64(r.last().written) / 1e6 / max(1, r.last().at.Seconds())
 }
 
-// judge returns the violations of E1, E2, E3 and E5.
+// judge returns the violations of E1, E2 and E5, and those of E3 that are no times.
 func (r *enduranceRun) judge() error {
 	problems := []error{r.err}
 	if share, i := r.peak(r.shareOfBound); share > 1 {
@@ -111,7 +111,7 @@ func (r *enduranceRun) judge() error {
 	}
 	for member, role := range roles {
 		for _, what := range resources {
-			if thirds, rising := trend(r.steady(what, member), what.slack); rising {
+			if thirds, rising := trend(r.steady(what, member), what.slack); rising && !what.time {
 				problems = append(problems, fmt.Errorf("the %s's %s keeps rising: %.0f", role, what.name, thirds))
 			}
 		}
@@ -133,42 +133,64 @@ func trend(values []float64, slack float64) (thirds [3]float64, rising bool) {
 type enduranceFigure struct {
 	name         string
 	value, slack float64
+	time         bool
 }
 
 func (r *enduranceRun) figures() []enduranceFigure {
 	store, _ := r.peak(r.storeMB)
 	last := r.last()
 	figures := []enduranceFigure{
-		{"largest store, MB", store, 64},
-		{"failed attempts, %", 100 * float64(last.failed) / float64(max(1, last.failed+last.served)), 0.2},
+		{"largest store, MB", store, 64, false},
+		{"failed attempts, %", 100 * float64(last.failed) / float64(max(1, last.failed+last.served)), 0.2, false},
 	}
 	for member, role := range roles {
 		for _, what := range resources {
 			usual := stats.Median(r.steady(what, member))
-			figures = append(figures, enduranceFigure{role + "'s " + what.name, usual, what.slack})
+			figures = append(figures, enduranceFigure{role + "'s " + what.name, usual, what.slack, what.time})
 		}
 	}
 	return figures
 }
 
-// noWorseThan returns the violations of E4.
-func (r *enduranceRun) noWorseThan(previous *enduranceRun) error {
-	if previous.err != nil {
-		return errors.New("the previous release has not finished its run, so nothing was compared")
+// noWorseThan returns the violations of E4 that are no times.
+func (r *enduranceRun) noWorseThan(release *enduranceRun) error {
+	if release.err != nil {
+		return errors.New("the release has not finished its run, so nothing was compared")
 	}
 	var problems []error
-	before := previous.figures()
+	before := release.figures()
 	for i, f := range r.figures() {
-		if f.value > tolerance*before[i].value+f.slack {
+		if !f.time && f.value > gate.Scatter*before[i].value+f.slack {
 			problems = append(problems,
-				fmt.Errorf("%s: %.1f, but the previous release has %.1f", f.name, f.value, before[i].value))
+				fmt.Errorf("%s: %.1f, but the release has %.1f", f.name, f.value, before[i].value))
 		}
 	}
-	if tolerance*r.rate() < previous.rate() {
-		problems = append(problems,
-			fmt.Errorf("MB a second: %.1f, but the previous release has %.1f", r.rate(), previous.rate()))
-	}
 	return errors.Join(problems...)
+}
+
+// slowTimes returns the times that violate E3 and E4, as findings for gate.Confirm. release may be nil.
+func (r *enduranceRun) slowTimes(release *enduranceRun) (findings []string) {
+	for member, role := range roles {
+		for _, what := range resources {
+			_, rising := trend(r.steady(what, member), what.slack)
+			if what.time && rising && r.lasting >= shortestTrend {
+				findings = append(findings, fmt.Sprintf("the %s's %s keeps rising", role, what.name))
+			}
+		}
+	}
+	if release == nil {
+		return findings
+	}
+	before := release.figures()
+	for i, f := range r.figures() {
+		if f.time && gate.Slower(f.value, before[i].value, f.slack) {
+			findings = append(findings, "the "+f.name+" is worse than with the release")
+		}
+	}
+	if gate.Slower(1/r.rate(), 1/release.rate(), 0) {
+		findings = append(findings, "the write rate is worse than with the release")
+	}
+	return findings
 }
 
 // writeEnduranceTable prints a column for each run, and the rules that the other systems have broken.

@@ -22,8 +22,8 @@
 //	B7  At a constant rate, a latency includes the time since the operation was due, so a stall
 //	    affects all operations that were due during it.
 //	B8  Every row reports the figures of both systems, their ratio, and its marks. A broken bound
-//	    (bounds.go) fails the run, and a missed goal (goals.json) is printed. If a figure of the other
-//	    system is missing, the mark is open, and the report has the reason.
+//	    (bounds.go) fails the run, as package gate decides, and a missed goal (goals.json) is printed.
+//	    If a figure of the other system is missing, the mark is open, and the report has the reason.
 //	B9  Rows of Kubernetes do the work of three apiservers for the objects of a number of nodes.
 //	    Writes are due at fixed times, and the values are compressible and have the sizes of real
 //	    objects. If 600 writes of a kind are pending, further ones wait in the generator, and this
@@ -60,6 +60,7 @@ import (
 
 	"holdfast/bench/chart"
 	"holdfast/bench/floor"
+	"holdfast/bench/gate"
 	"holdfast/bench/kubeload"
 	"holdfast/bench/record"
 	"holdfast/bench/systems"
@@ -102,7 +103,11 @@ type settings struct {
 	given   []string // names of the flags on the command line
 	method  string
 	records *record.Run // or nil
+
+	baseline bool // the peer is gate.Baseline
 }
+
+func (s settings) peerIsEtcd() bool { return s.peer == "" && !s.baseline }
 
 func parse(args []string) (settings, error) {
 	var s settings
@@ -122,6 +127,9 @@ func parse(args []string) (settings, error) {
 	flags.StringVar(&s.binary, "holdfast", os.Getenv("HOLDFAST_BINARY"), "the holdfast program (default: built from the module around this one)")
 	flags.StringVar(&s.with, "with", "", "more flags for Holdfast, separated by blanks, though not for -peer; the marks are meant without them")
 	flags.StringVar(&s.peer, "peer", "", "another holdfast program, which takes the place of etcd: the same work on two builds, in turn")
+	flags.BoolVar(&s.baseline, "baseline", false, fmt.Sprintf(
+		"release %s takes the place of etcd, and the run fails for a time that is %g times as long in each pair",
+		gate.Baseline, gate.Slowdown))
 	flags.StringVar(&s.profile, "profile", "", "a directory for processor profiles of Holdfast; the figures are worth less with it")
 	alone := flags.Bool("alone", false, "leave out etcd")
 	lasting := flags.Duration("lasting", 0, "how long the rows of a Kubernetes control plane write, instead of 15 minutes or one with -short; they compact after each quarter of it; also how long a fault lasts, at least 6s")
@@ -158,6 +166,12 @@ func parse(args []string) (settings, error) {
 	s.scale.Given, s.scale.Megabytes = *keys, cmp.Or(*megabytes, s.scale.Megabytes)
 	if s.alone = *alone; s.alone && s.peer != "" {
 		return s, errors.New("-alone leaves out what -peer names")
+	}
+	if s.baseline {
+		s.repeats = cmp.Or(s.repeats, gate.Pairs)
+		if s.alone || s.peer != "" || s.repeats < gate.Pairs {
+			return s, fmt.Errorf("-baseline needs %d repeats, and combines with neither -alone nor -peer", gate.Pairs)
+		}
 	}
 	if *lasting < 0 || *keys < 0 || *megabytes < 0 || s.repeats < 0 {
 		return s, errors.New("-lasting, -keys, -megabytes and -repeats must not be negative")
@@ -215,6 +229,9 @@ func Run(args []string) error {
 	}
 	s.records = beginRecord(s, compared[1])
 	report, err := measure(ctx, s, dir, compared, chosen)
+	if err == nil {
+		err = report.measureLastRelease(ctx, dir)
+	}
 	if err != nil {
 		if report != nil && len(report.order) > 0 {
 			// the measurements may have taken hours
@@ -313,8 +330,7 @@ func measure(ctx context.Context, s settings, dir string, compared []systems.Sys
 			}
 			continue
 		}
-		repeats := s.repeatsOf(row)
-		for repeat := range repeats {
+		for repeat := range s.repeatsOf(row) {
 			order := slices.Clone(compared)
 			if row.floor {
 				order = append(order, floor)
@@ -329,16 +345,9 @@ func measure(ctx context.Context, s settings, dir string, compared []systems.Sys
 				if (row.alone || s.alone) && !system.Ours && !system.Floor {
 					continue
 				}
-				fmt.Fprintf(os.Stderr, "%s, %s, %d of %d\n", row.name, system.Name, repeat+1, repeats)
-				t := &trial{row: row.name, scale: s.scale, dir: dir, profile: s.profile, system: system, shape: s.shape, timelines: &r.timelines}
-				figures, err := row.measure(ctx, t)
-				if err == nil {
-					figures, err = t.withTurnedAway(figures)
+				if err := r.run(ctx, dir, row, system, repeat); err != nil {
+					return r, err
 				}
-				if err != nil {
-					return r, fmt.Errorf("%s on %s: %w", row.name, system.Name, err)
-				}
-				r.add(row.name, system, figures)
 			}
 		}
 		if err := r.save(s.records, row.name); err != nil {
@@ -346,4 +355,21 @@ func measure(ctx context.Context, s settings, dir string, compared []systems.Sys
 		}
 	}
 	return r, nil
+}
+
+// run runs a row once with one system, and adds its figures.
+func (r *report) run(ctx context.Context, dir string, row row, system systems.System, repeat int) error {
+	s := r.settings
+	fmt.Fprintf(os.Stderr, "%s, %s, %d of %d\n", row.name, system.Name, repeat+1, s.repeatsOf(row))
+	t := &trial{row: row.name, scale: s.scale, dir: dir, profile: s.profile, system: system, shape: s.shape,
+		timelines: &r.timelines}
+	figures, err := row.measure(ctx, t)
+	if err == nil {
+		figures, err = t.withTurnedAway(figures)
+	}
+	if err != nil {
+		return fmt.Errorf("%s on %s: %w", row.name, system.Name, err)
+	}
+	r.add(row.name, system, figures)
+	return nil
 }

@@ -4,6 +4,7 @@ import (
 	"strings"
 
 	"holdfast/bench/floor"
+	"holdfast/bench/gate"
 	"holdfast/bench/systems"
 	"holdfast/internal/testkit/launch"
 )
@@ -19,8 +20,16 @@ func bothSystems(s settings) ([]systems.System, error) {
 		return nil, err
 	}
 	other, err := systems.Etcd("etcd")
-	if s.peer != "" {
-		other, err = systems.Holdfast("peer", s.peer)
+	name, peer := "peer", s.peer
+	if s.baseline {
+		baseline, err := launch.Released(gate.Baseline)
+		if err != nil {
+			return nil, err
+		}
+		name, peer = gate.Baseline, baseline.Binary
+	}
+	if peer != "" {
+		other, err = systems.Holdfast(name, peer)
 		other = other.WithFlags(profiles...)
 	}
 	return []systems.System{ours.WithFlags(append(profiles, strings.Fields(s.with)...)...), other}, err

@@ -18,7 +18,7 @@ const fdatasyncMetric = "fdatasync 4 KiB p50"
 type mark struct {
 	Row          string  `json:"row"`
 	Metric       string  `json:"metric"`
-	Ratio        float64 `json:"ratio,omitempty"`        // maximum
+	Ratio        float64 `json:"ratio,omitempty"`        // must not be reached
 	RatioAtLeast float64 `json:"ratioAtLeast,omitempty"` // minimum
 	Value        float64 `json:"value,omitempty"`        // maximum, in the unit of the metric
 	ValueAtLeast float64 `json:"valueAtLeast,omitempty"` // minimum
@@ -26,7 +26,17 @@ type mark struct {
 
 	page     string // of the manual that promises a bound; "" for a goal
 	everyRun bool   // each repetition must keep the value, and not only their median
+	kind     kind   // of a bound
 }
+
+// A kind says which rule of package gate judges a bound.
+type kind int
+
+const (
+	plainCount   kind = iota // G1
+	successRate              // G2; a percentage of calls or leases
+	promisedTime             // G3
+)
 
 // singlePutMark is the rule for the latency of a single client's put.
 const singlePutMark = "1.5 x fdatasync + 0.1 ms"
@@ -56,7 +66,7 @@ func (m mark) hold(l line, fdatasync float64) (string, bool) {
 		reached = reached && ok
 	}
 	if m.Ratio > 0 {
-		demand(l.Ratio <= m.Ratio, "ratio <= %.2f", m.Ratio)
+		demand(l.Ratio < m.Ratio, "ratio < %.2f", m.Ratio)
 	}
 	if m.RatioAtLeast > 0 {
 		demand(l.Ratio >= m.RatioAtLeast, "ratio >= %.2f", m.RatioAtLeast)

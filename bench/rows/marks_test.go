@@ -73,6 +73,17 @@ func TestBoundsFailTheRun(t *testing.T) {
 		{"-peer other", "memory", "RSS after reads", []float64{100}, []float64{100}, false},
 		{"-alone", "memory", "RSS after reads", []float64{100}, nil, false},
 		{"-alone", "memory", "RSS after reads", []float64{2000}, nil, true},
+
+		{"", "fault-leader-cut", "watch behind, longest", []float64{9000, 900, 900}, nil, false},
+		{"", "fault-leader-cut", "watch behind, longest", []float64{3100, 3100, 900}, nil, true},
+		{"-repeats 1", "fault-leader-cut", "watch behind, longest", []float64{3100}, nil, false},
+		{"-repeats 3", "kube-5k", "cpu/write", []float64{99, 99, 120}, []float64{100, 100, 100}, false},
+		{"-repeats 3", "kube-5k", "cpu/write", []float64{100, 100, 50}, []float64{100, 100, 100}, true},
+
+		{"-baseline", "put-100", "cpu/op", []float64{150, 300}, []float64{100, 200}, true},
+		{"-baseline", "put-100", "cpu/op", []float64{900, 149}, []float64{100, 100}, false},
+		{"-peer other", "put-100", "cpu/op", []float64{900, 900}, []float64{100, 100}, false},
+		{"-baseline", "kube-5k", "cpu/write", []float64{160, 160}, []float64{100, 100}, false},
 	} {
 		s, err := parse(strings.Fields(c.flags))
 		if err != nil {
@@ -87,7 +98,7 @@ func TestBoundsFailTheRun(t *testing.T) {
 		}
 		for i, values := range [][]float64{c.ours, c.theirs} {
 			for _, v := range values {
-				r.add(c.row, both[i], []figure{{metric: c.metric, value: v}})
+				r.add(c.row, both[i], []figure{{metric: c.metric, unit: "µs", value: v}})
 			}
 		}
 		if err := r.conclude(io.Discard); (err != nil) != c.fails {
@@ -124,5 +135,68 @@ func TestLinesHaveEachRun(t *testing.T) {
 	}
 	if l := lines[0]; !slices.Equal(l.HoldfastRuns, ours) || !slices.Equal(l.PeerRuns, theirs) {
 		t.Errorf("the runs are %v and %v, want %v and %v", l.HoldfastRuns, l.PeerRuns, ours, theirs)
+	}
+}
+
+// Beside the baseline, times and rates are judged beyond their noise. Counts and extremes are not.
+func TestSlowerThanBaseline(t *testing.T) {
+	r := report{settings: settings{baseline: true}}
+	for _, c := range []struct {
+		metric, unit string
+		ours, theirs float64
+		want         bool
+	}{
+		{"cpu/op", "µs", 1.5, 1, true},
+		{"latency p50", "ms", 2.4, 1, false},
+		{"latency p50", "ms", 2.5, 1, true},
+		{"latency p99", "ms", 34, 10, false},
+		{"latency p99", "ms", 35, 10, true},
+		{"compaction", "s", 1.6, 1, true},
+		{"rate", "op/s", 700, 1000, false},
+		{"rate", "op/s", 600, 1000, true},
+		{"rate", "op/s", 0, 1000, true},
+		{"rate", "op/s", 0, 0, false},
+		{"longest put", "ms", 900, 10, false},
+		{"peak memory", "MiB", 900, 10, false},
+	} {
+		l := line{Metric: c.metric, Unit: c.unit,
+			HoldfastRuns: []float64{c.ours, c.ours}, PeerRuns: []float64{c.theirs, c.theirs}}
+		if r.slowerThanBaseline(l) != c.want {
+			t.Errorf("%+v", c)
+		}
+	}
+	for _, flags := range []string{"-baseline -alone", "-baseline -peer other", "-baseline -repeats 1"} {
+		if _, err := parse(strings.Fields(flags)); err == nil {
+			t.Errorf("%s is accepted", flags)
+		}
+	}
+}
+
+// The last release runs only for failures beyond their bound, and excuses those that it has as often.
+func TestLastReleaseExcusesFailures(t *testing.T) {
+	named := func(name string) systems.System { return systems.System{Server: launch.Server{Name: name}} }
+	const row = "fault-loss"
+	for _, c := range []struct {
+		ours, release []float64 // served, in %
+		fails         bool
+	}{
+		{[]float64{96, 96, 90}, nil, false},
+		{[]float64{93, 93, 93}, []float64{98, 94, 98}, false},
+		{[]float64{67, 67, 67}, []float64{98, 94, 98}, true},
+	} {
+		r := newReport(settings{scale: fullScale}, "", []systems.System{named("holdfast"), named("etcd")})
+		for _, served := range c.ours {
+			r.add(row, named("holdfast"), []figure{{metric: "served", value: served}})
+			r.add(row, named("holdfast"), []figure{{metric: "leases kept", value: 100}})
+		}
+		if names, err := r.rowsWithFailures(); err != nil || slices.Contains(names, row) != (c.release != nil) {
+			t.Errorf("%+v: the last release would run %q: %v", c, names, err)
+		}
+		for _, served := range c.release {
+			r.add(row, named(releaseName), []figure{{metric: "served", value: served}})
+		}
+		if err := r.conclude(io.Discard); (err != nil) != c.fails {
+			t.Errorf("%+v: %v", c, err)
+		}
 	}
 }

@@ -23,7 +23,7 @@ func methodOf(flags *flag.FlagSet) string {
 
 // beginRecord returns nil unless the run is a fair comparison with etcd (B1).
 func beginRecord(s settings, etcd systems.System) *record.Run {
-	besideEtcd := s.peer == "" && !s.alone
+	besideEtcd := s.peerIsEtcd() && !s.alone
 	if !besideEtcd || s.with != "" || s.profile != "" {
 		return nil
 	}

@@ -35,6 +35,25 @@ func TestReleaseCheckHasAllBounds(t *testing.T) {
 	}
 }
 
+// The rows with goals are those that we keep fast, so each is compared with the baseline.
+func TestReleaseCheckHasTheBaseline(t *testing.T) {
+	var compared []row
+	for _, s := range releaseRuns(t) {
+		chosen, err := chooseRows(s.rows)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if s.baseline {
+			compared = append(compared, chosen...)
+		}
+	}
+	for _, r := range rows {
+		if !r.extra && !r.large && !slices.ContainsFunc(compared, func(c row) bool { return c.name == r.name }) {
+			t.Errorf("no run compares %s with the baseline", r.name)
+		}
+	}
+}
+
 // releaseRuns returns the settings of each run of "make release-check".
 func releaseRuns(t *testing.T) (runs []settings) {
 	out, err := exec.Command("../scripts/suites.sh", "smallest", "bench").Output()

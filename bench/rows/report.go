@@ -13,6 +13,7 @@ import (
 	"text/tabwriter"
 
 	"holdfast/bench/chart"
+	"holdfast/bench/gate"
 	"holdfast/bench/stats"
 	"holdfast/bench/systems"
 )
@@ -36,7 +37,11 @@ type line struct {
 	HoldfastRuns []float64 `json:"holdfastRuns,omitempty"`
 	PeerRuns     []float64 `json:"peerRuns,omitempty"`
 
-	marks int // how many it was compared with
+	// Excused is set if the last release has the failures of a broken bound as often.
+	Excused string `json:"excused,omitempty"`
+
+	marks               int // how many it was compared with
+	failuresBeyondBound bool
 }
 
 type report struct {
@@ -117,6 +122,9 @@ func (r *report) lines() ([]line, error) {
 				r.compare(&l, m)
 			}
 		}
+		if r.slowerThanBaseline(l) {
+			l.Broken = fmt.Sprintf("the limit of %g times %s, which has %.4g", gate.Slowdown, r.Peer, l.PeerRuns)
+		}
 		if l.Open == "" && l.Mark == "" {
 			l.Open = cmp.Or(r.open[ours], r.open[other])
 		}
@@ -135,6 +143,7 @@ func (r *report) compare(l *line, m mark) {
 	l.marks++
 
 	ours, other := key(l.Row, l.Metric, "holdfast"), key(l.Row, l.Metric, r.Peer)
+	broken := false
 	switch {
 	case len(r.values[ours]) == 0:
 		l.Open = cmp.Or(r.open[ours], "no figure of holdfast")
@@ -143,17 +152,27 @@ func (r *report) compare(l *line, m mark) {
 	case m.compares() && r.open[other] != "":
 		l.Open = r.open[other]
 	case !reached && m.page != "":
-		l.Broken = fmt.Sprintf("the %s of %s", demand, m.page)
+		broken = true
 	case !reached && r.open[ours] != "":
 		l.Open = r.open[ours]
 	}
 	if m.everyRun && m.page != "" {
 		for _, value := range r.values[ours] {
 			if _, kept := m.hold(line{Holdfast: value}, 0); !kept {
-				reached = false
-				l.Broken = fmt.Sprintf("the %s of %s", demand, m.page)
+				reached, broken = false, true
 			}
 		}
+	}
+	if broken && m.kind == successRate {
+		l.failuresBeyondBound = true
+		if r.releaseFailsAsOften(*l) {
+			broken = false
+			l.Excused = fmt.Sprintf("%.4g %s is not clearly below the last release's %.4g",
+				l.HoldfastRuns, l.Unit, r.values[key(l.Row, l.Metric, releaseName)])
+		}
+	}
+	if broken {
+		l.Broken = fmt.Sprintf("the %s of %s", demand, m.page)
 	}
 	reached = reached && (l.Reached == nil || *l.Reached)
 	if l.Reached = &reached; l.Open != "" {
@@ -251,8 +270,8 @@ func (r *report) writeTable(w io.Writer) error {
 	fmt.Fprintf(w, "\n%d marks reached, %d missed, %d open; %d bounds broken\n",
 		verdicts["reached"], verdicts["MISSED"], verdicts["open"], verdicts["BROKEN"])
 	for _, l := range lines {
-		if l.Open != "" {
-			fmt.Fprintf(w, "%s, %s: %s\n", l.Row, l.Metric, l.Open)
+		if remark := cmp.Or(l.Open, l.Excused); remark != "" {
+			fmt.Fprintf(w, "%s, %s: %s\n", l.Row, l.Metric, remark)
 		}
 	}
 	return nil

@@ -1,0 +1,54 @@
+package rows
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+
+	"holdfast/bench/gate"
+)
+
+// extremes matches the metrics that rest on the slowest few requests of a run. Equal runs differ in them by multiples,
+// so only a promise of the manual judges them.
+var extremes = regexp.MustCompile(`longest|p99\.9|^beside |^put after `)
+
+// asTime returns a figure as a time, and the difference that is noise. ok is false if it is no time, or an extreme.
+func asTime(l line, value float64) (time, noise float64, ok bool) {
+	noise = gate.MedianNoise
+	if strings.Contains(l.Metric, "p99") {
+		noise = gate.P99Noise
+	}
+	switch {
+	case extremes.MatchString(l.Metric):
+		return 0, 0, false
+	case l.Unit == "µs": // the CPU time of one operation, which is a mean of many
+		return value, 0, true
+	case l.Unit == "ms":
+		return value, noise, true
+	case l.Unit == "s":
+		return 1000 * value, noise, true
+	case strings.HasSuffix(l.Unit, "/s"):
+		return 1 / value, 0, true
+	}
+	return 0, 0, false
+}
+
+// slowerThanBaseline reports whether a line has a time that blocks a release (gate.G4). A promised time has its own
+// rule.
+func (r *report) slowerThanBaseline(l line) bool {
+	promised := slices.ContainsFunc(bounds(r.settings), func(m mark) bool {
+		return m.kind == promisedTime && m.Row == l.Row && m.Metric == l.Metric
+	})
+	pairs := min(len(l.HoldfastRuns), len(l.PeerRuns))
+	if !r.settings.baseline || promised || pairs < gate.Pairs {
+		return false
+	}
+	for i := range pairs {
+		ours, noise, isTime := asTime(l, l.HoldfastRuns[i])
+		theirs, _, _ := asTime(l, l.PeerRuns[i])
+		if !isTime || !gate.Slower(ours, theirs, noise) {
+			return false
+		}
+	}
+	return true
+}
