@@ -1,9 +1,10 @@
 # "make help" lists the targets. docs/dev/testing.md describes those that test.
 
 long_suites := $(shell scripts/suites.sh names)
+gates := $(shell scripts/suites.sh gates)
 
 # No target is a file.
-targets := $(long_suites) $(shell sed -n 's/^\([a-z0-9-]*\):.*/\1/p' Makefile scripts/earlier-names.mk)
+targets := $(long_suites) $(gates) $(shell sed -n 's/^\([a-z0-9-]*\):.*/\1/p' Makefile scripts/earlier-names.mk)
 .PHONY: $(targets)
 
 ##@ Build and run
@@ -35,7 +36,7 @@ lint: ## golangci-lint, which it installs in bin/tools, and the rules for layers
 
 ##@ Longer runs
 
-suites: $(SUITES) ## lists the long suites; SUITES="soak chaos" runs these, and so does "make soak chaos"
+suites: $(SUITES) ## lists the gates and their long suites; SUITES="soak chaos" runs these, and so does "make soak chaos"
 	@$(if $(SUITES),,scripts/suites.sh)
 
 # A wrong name must be refused before the other suites have run for hours.
@@ -55,6 +56,9 @@ coverage: ## the statement coverage of the product over test and integration, wi
 	@scripts/coverage.sh
 
 $(long_suites):
-	@scripts/$@.sh
+	@scripts/suites.sh run $@
+
+$(gates):
+	@GATE=$@ scripts/release-check.sh
 
 include scripts/earlier-names.mk

@@ -4,6 +4,7 @@
 #
 #   FROM     begins at this suite; those before it may have passed on an earlier commit
 #   SUITES   runs and judges only these suites, even if they have passed
+#   GATE     runs, judges and prints only the suites of this gate
 #
 # bin/release-check has a log of each run, and the file "results". That file gets a line when a suite begins and when
 # it ends, so an interrupted run never leaves an earlier success as the latest result.
@@ -82,18 +83,20 @@ report() {
 	echo "$current of $count suites have passed on $(tree_state)."
 }
 
-all=$(scripts/suites.sh names)
+gate=${GATE:-}
+[ -z "$gate" ] || grep -qxFe "$gate" <<<"$(scripts/suites.sh gates)" || refuse "There is no gate $gate. \"make suites\" lists them."
+all=$(scripts/suites.sh names "$gate")
 only=$(xargs <<<"${SUITES:-}")
 from=${FROM:-}
 [ -z "$only" ] || [ -z "$from" ] || refuse "Set either FROM or SUITES."
 for suite in $only ${from:+"$from"}; do
-	grep -qxFe "$suite" <<<"$all" || refuse "There is no suite $suite. \"make suites\" lists them."
+	grep -qxFe "$suite" <<<"$all" || refuse "There is no suite $suite${gate:+ in the gate $gate}. \"make suites\" lists them."
 done
 judged=${only:-$all}
 chosen=$judged
 [ -z "$from" ] || chosen=$(sed -n "/^$from\$/,\$p" <<<"$all")
 for suite in $chosen; do refuse_settings "$suite"; done
-unset FROM SUITES
+unset FROM SUITES GATE
 
 scripts/prerequisites.sh
 mkdir -p "$directory"

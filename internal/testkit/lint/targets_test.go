@@ -14,7 +14,8 @@ func TestSuitesHaveOneName(t *testing.T) {
 	list, page := textOf(t, "test/suites.txt"), textOf(t, "docs/dev/longer-runs.md")
 	format := regexp.MustCompile(`^([a-z0-9-]+) +\| (?:container|sandbox|idle) +\| [^|]+ \|((?: \w+=\S+)*)$`)
 	targets := namesIn(textOf(t, "Makefile"), `(?m)^([\w-]+):`)
-	for _, line := range regexp.MustCompile(`(?m)^[^#\n].*`).FindAllString(list, -1) {
+	targets = append(targets, namesIn(list, `(?m)^\[(\w+)\] `)...)
+	for _, line := range regexp.MustCompile(`(?m)^[^#\[\n].*`).FindAllString(list, -1) {
 		row := format.FindStringSubmatch(line)
 		if row == nil {
 			t.Errorf("test/suites.txt has a malformed row: %s", line)
@@ -45,6 +46,40 @@ func TestSuitesHaveOneName(t *testing.T) {
 		if !slices.Contains(targets, name) {
 			t.Errorf("longer-runs.md or an earlier name refers to make %s, which does not exist", name)
 		}
+	}
+}
+
+// The page says which suites a change of each folder needs, and each suite is needed by some folder.
+func TestFoldersHaveSuites(t *testing.T) {
+	_, section, _ := strings.Cut(textOf(t, "docs/dev/longer-runs.md"), "## After a change\n")
+	section, _, _ = strings.Cut(section, "\n## ")
+	var folders, needed []string
+	quoted := regexp.MustCompile("`([^`]+)`")
+	for _, row := range regexp.MustCompile("(?m)^\\| (`.*) \\| (.*) \\|$").FindAllStringSubmatch(section, -1) {
+		for _, match := range quoted.FindAllStringSubmatch(row[1], -1) {
+			folders = append(folders, match[1])
+		}
+		needed = append(needed, namesIn(row[2], quoted.String())...)
+	}
+	for _, folder := range folders {
+		if _, err := os.Stat(filepath.Join(repository, folder)); err != nil {
+			t.Errorf("longer-runs.md names a folder that does not exist: %v", err)
+		}
+	}
+	layers, err := os.ReadDir(filepath.Join(repository, "internal"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, layer := range layers {
+		if layer.IsDir() && !slices.Contains(folders, "internal/"+layer.Name()) {
+			t.Errorf("longer-runs.md does not say which suites a change of internal/%s needs", layer.Name())
+		}
+	}
+	suites := namesIn(textOf(t, "test/suites.txt"), `(?m)^([a-z0-9-]+) +\|`)
+	slices.Sort(suites)
+	slices.Sort(needed)
+	if needed = slices.Compact(needed); !slices.Equal(needed, suites) {
+		t.Errorf("the folders in longer-runs.md need the suites\n%q, but there are\n%q", needed, suites)
 	}
 }
 

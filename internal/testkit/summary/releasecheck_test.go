@@ -22,8 +22,8 @@ func newCheckout(t *testing.T) checkout {
 	c.must(`mkdir bin scripts test
 		for file in Makefile test/allowed-skips.txt scripts/{earlier-names.mk,{release-check,suites,strict,skips}.sh}
 		do cp "$source/$file" $file; done
-		printf '%s\n' '# A comment.' '' 'one | container | the first | ONE_SIZE=1' \
-			'two | sandbox | the second |' 'three | idle | the third |' >test/suites.txt
+		printf '%s\n' '# A comment.' '' '[early] it comes first' 'one | container | the first | ONE_SIZE=1' \
+			'two | sandbox | the second |' '[late] it comes last' 'three | idle | the third |' >test/suites.txt
 		for suite in one two three; do
 			printf '#!/bin/sh\necho %s${ONE_SIZE:-${EARLIER:-}} >>bin/ran\n. bin/%s\n' $suite $suite >scripts/$suite.sh
 			touch bin/$suite
@@ -98,6 +98,16 @@ func TestReleaseCheckResumes(t *testing.T) {
 	c.expect("make release-check FROM=three", fails, "", "two +unfinished")
 }
 
+// A gate is a part of the check. It ignores the other suites, and its results count for the whole.
+func TestGates(t *testing.T) {
+	c := newCheckout(t)
+	c.must("echo false >bin/three")
+	c.expect("make early", succeeds, "one1 two", "2 of 2")
+	c.expect("make late", fails, "three", "0 of 1")
+	c.must(": >bin/three")
+	c.expect("make release-check", succeeds, "three", "3 of 3")
+}
+
 // A suite has not passed on a commit if it skipped a test, found none, or tested other files.
 func TestReleaseCheckCountsOnlyWholeRuns(t *testing.T) {
 	c := newCheckout(t)
@@ -117,6 +127,8 @@ func TestReleaseCheckRefusesMistakes(t *testing.T) {
 		"SUITES='one four'":   "no suite four",
 		"SUITES='one\nfour'":  "no suite four",
 		"FROM=one SUITES=two": "either FROM or SUITES",
+		"GATE=idle":           "no gate idle",
+		"GATE=late FROM=one":  "no suite one in the gate late",
 		"TWO_TESTS=few":       "TWO_TESTS could change",
 		"EARLIER=0":           "EARLIER could change",
 		"HOLDFAST_BINARY=old": "HOLDFAST_BINARY could change",
@@ -128,8 +140,13 @@ func TestReleaseCheckRefusesMistakes(t *testing.T) {
 // The Makefile and the workflow get the suites from the list, without the sizes of the release check.
 func TestListOfSuites(t *testing.T) {
 	c := newCheckout(t)
-	c.expect("make suites", succeeds, "", "two +the second")
+	c.expect("make suites", succeeds, "", "early: it comes first\n +one .*\n +two +not run +the second\n\nlate: ")
 	c.expect("make suites SUITES='three one'", succeeds, "three one")
+	c.must("echo false >bin/one")
+	c.expect("make one", fails, "one")
+	c.expect("make suites", succeeds, "", `one +\d+ s, failed +the first`, "two +not run", `three +\d+ s +the third`)
+	c.must("echo three 1790 0 >>bin/suite-durations")
+	c.expect("make suites", succeeds, "", "three +30 min")
 	c.expect("make suites SUITES='one four'", fails, "", "no suite four")
 	c.expect("scripts/suites.sh names sandbox", succeeds, "", "^two$")
 }
