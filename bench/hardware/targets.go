@@ -194,6 +194,7 @@ func loseSiteOnce(ctx context.Context, t trial, title string) (findings []string
 		if err := survivor.Stop(syscall.SIGTERM); err != nil {
 			return err
 		}
+		time.Sleep(leaderMemory)
 		began := time.Now()
 		args := survivor.RecoverArgs("--yes", "--discard-newer")
 		if err := survivor.Network.Run(t.server.Binary, args...); err != nil {
@@ -217,6 +218,9 @@ func loseSiteOnce(ctx context.Context, t trial, title string) (findings []string
 	})
 	return findings, err
 }
+
+// leaderMemory is how long "holdfast recover" refuses after the loss of the voters: two election timeouts and a margin.
+const leaderMemory = 3 * time.Second
 
 // requirePassword enables authentication, and lets the later calls of package launch log in.
 func requirePassword(ctx context.Context, c *launch.Cluster) error {

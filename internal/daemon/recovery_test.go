@@ -299,6 +299,7 @@ func testNewerCopyCancelsPlan(t *testing.T) {
 	c.Put(c.Client(c.main...), "kept", "1")
 	c.MustRead(c.Client(other), "kept", "1")
 	c.end(c.main...)
+	time.Sleep(2 * other.Config.ElectionTimeout) // until then the start would name the leader that it has heard
 	wantRefusal(t, survivor.Try(), "newer data now. The log of "+other.Name)
 	c.recoverAt(other)
 	c.Start(survivor)

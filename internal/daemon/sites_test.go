@@ -110,7 +110,17 @@ func changeOf(op holdfastpb.Operation, members ...*membertest.Member) *holdfastp
 }
 
 // plan does what "holdfast recover --yes" does on a member, which it stops first.
+// Like an operator, it tries again if the command says so.
 func (c *twoSites) plan(m *membertest.Member, choice takeover.Choice) (takeover.Proposal, error) {
+	p, err := c.planOnce(m, choice)
+	if err != nil && strings.Contains(err.Error(), "try again in") {
+		time.Sleep(4 * m.Config.ElectionTimeout) // a leader that survives steps down only after two of them
+		return c.planOnce(m, choice)
+	}
+	return p, err
+}
+
+func (c *twoSites) planOnce(m *membertest.Member, choice takeover.Choice) (takeover.Proposal, error) {
 	m.End()
 	o := daemon.Options{Env: daemon.Environment{Dial: m.Host.Dial, Listen: m.Host.Listen}}
 	survivor, err := daemon.OpenSurvivor(context.Background(), m.Config, o)

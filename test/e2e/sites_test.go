@@ -134,6 +134,7 @@ type recoveryPlan struct {
 // planRecovery goes through the refusals of "holdfast recover", and leaves a plan.
 func (s *twoSites) planRecovery(m *launch.Member) (plan recoveryPlan) {
 	t := s.t
+	s.awaitNoLeader(m)
 	mustPrint(t, s.recover(m, "--yes"), 1, "The archive "+s.archive+" reaches revision", "--discard-newer")
 	mustPrint(t, s.recover(m, "--discard-newer"), 1, "The last revision of m3 is", "Did not answer", "m0, m1, m2",
 		"locks and changes of permissions", "Make sure", "confirm with --yes")
@@ -154,6 +155,15 @@ func (s *twoSites) planRecovery(m *launch.Member) (plan recoveryPlan) {
 		t.Fatalf("the plan is %+v", plan)
 	}
 	return plan
+}
+
+// awaitNoLeader waits until "holdfast recover" no longer says that a member has just heard a leader.
+func (s *twoSites) awaitNoLeader(m *launch.Member, flags ...string) {
+	s.t.Helper()
+	s.eventually(func() error {
+		r := s.recover(m, flags...)
+		return unless(!strings.Contains(r.Stderr, "try again in"), r)
+	})
 }
 
 // switchBack gives the votes to the main site, while clients write at both sites.

@@ -81,6 +81,9 @@ func (l *loopState) receive(m transport.Message) error {
 		if m.Raft.GetType() == raftpb.MsgTimeoutNow {
 			l.elections.explain(l, "%v had handed over", m.From)
 		}
+		if m.Raft.GetType() == raftpb.MsgHeartbeat {
+			l.node.leaderHeard.Store(int64(l.node.now()))
+		}
 		l.node.time.learnFromVote(m.Raft)
 		return l.receiveRaft(m.Raft)
 	case transport.KindForward:

@@ -133,6 +133,9 @@ func (l *loopState) tick() {
 	}
 	l.ticked = now
 	l.node.lastTick.Store(int64(now))
+	if l.state.Role == raft.StateLeader {
+		l.node.leaderHeard.Store(int64(now))
+	}
 	if l.postponed != nil {
 		l.queueAppend(&replica.Append{})
 	}

@@ -174,6 +174,8 @@ type Node struct {
 	status   atomic.Pointer[Status]
 	applied  atomic.Pointer[store.Applied]
 	lastTick atomic.Int64 // when the loop last ticked, in the node's time; 0 before the first tick
+	// leaderHeard is when the member last led or got a heartbeat, in the node's time; 0 if it never has.
+	leaderHeard atomic.Int64
 	// raftApplied is the index up to which raft knows that entries are applied. raft may still read the log above it.
 	raftApplied   atomic.Uint64
 	leading       atomic.Pointer[leaderTerm]

@@ -7,6 +7,7 @@ import (
 
 	"go.etcd.io/raft/v3"
 
+	"holdfast/internal/cluster/quorum"
 	"holdfast/internal/cluster/replica"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/member"
@@ -78,6 +79,21 @@ func publishStatus(n *Node, r replica.State) {
 	changed := new(s) // a copy, so that the many calls without a change allocate nothing
 	n.status.Store(changed)
 	n.metrics.status(old, changed)
+}
+
+// LeaderContact returns when this member has last led, or has last got the heartbeat of a leader.
+func (n *Node) LeaderContact() quorum.Contact {
+	heard := time.Duration(n.leaderHeard.Load())
+	if heard == 0 {
+		return quorum.Contact{}
+	}
+	return quorum.Contact{Age: n.now() - heard, ElectionTimeout: n.Settings.ElectionTimeout}
+}
+
+// Voters returns the voters of the configuration that this member has applied.
+func (n *Node) Voters() quorum.Voters {
+	cs := n.Replica.Machine().ConfState()
+	return quorum.VotersOf(cs.GetVoters(), cs.GetVotersOutgoing())
 }
 
 // ClusterID returns the id of the cluster.

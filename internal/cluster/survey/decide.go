@@ -123,12 +123,16 @@ func resume(d Directory, s Settings, answers, withData []Answer) Verdict {
 	switch {
 	case overlap(d.Refusal.URLs, s.URLs) && (s.Force || beginsAlone):
 		return d.refuse("at an earlier start, " + d.Refusal.Cause)
-	case s.Force && !d.Forced && inPlace && hasMajority(sameClusterID):
-		return d.record("--force-new-cluster was refused, because a quorum of the cluster answers without this member (%s), and its writes would be lost: "+
-			"leave the flag out", describe(sameClusterID))
+	case s.Force && !d.Forced && inPlace && d.servesWithout(sameClusterID):
+		return d.record("--force-new-cluster was refused, because a quorum of the cluster answers without this "+
+			"member (%s), and its writes would be lost: leave the flag out", describe(sameClusterID))
 	case s.Force && !d.Forced && inPlace && len(forcing) > 0:
 		return d.record("--force-new-cluster was refused, because another member was starting with it too (%s), and each would become a cluster of its own: "+
 			"leave the flag out on all but the survivor with the highest raft index", describe(forcing))
+	case s.Force && !d.Forced && inPlace && QuorumAmong(sameClusterID).Led:
+		// The leader may have died a moment ago. A refusal would last (V3), so the next rounds find that out.
+		return say(Wait, "--force-new-cluster waits, because one of %s has just heard a leader",
+			describe(sameClusterID))
 	case beginsAlone && len(foreignPeers) > 0:
 		return d.record("this directory was refused, because it would begin a cluster of its own at %s while another one answers (%s), and clients would "+
 			"write to both: %s", s.URLs[0], describe(foreignPeers), s.adviceBeside(foreignPeers, d.Restored))
@@ -202,7 +206,7 @@ func (s *Settings) adviceBeside(answers []Answer, restored bool) string {
 		return "start etcd here again; " + adviceEtcd
 	case a.Attempt != 0: // if both moved their directories away, the list would found an empty cluster
 		return "that member was starting too, and may be refused as well: keep the directory of exactly one member, and move the others away"
-	case restored && !hasMajority(answers): // an empty member could not join it
+	case restored && !QuorumAmong(answers).MayServe(): // an empty member could not join it
 		return "no quorum of that cluster answers, so it may be what the restore has left out; keep this directory"
 	case s.Listed:
 		return "move the directory away and start with an empty one, which joins that cluster by itself"
@@ -251,28 +255,9 @@ func (d *Directory) disregards(a Answer, answers []Answer) bool {
 	})
 	// After a power cut, the names may be in the uncommitted part of the peer's log. Whom it has met is durable.
 	hasRun := a.hadQuorum() || a.Met[d.Member] != 0
-	lostQuorum := hasRun && !a.hasMajorityIn(answers)
+	lostQuorum := hasRun && !a.quorumIn(answers).Majority
 	return (d.Restored || outsider) && !met && lostQuorum
 }
-
-// hasMajority reports whether the answers come from a majority of the voters that one of them knows.
-func hasMajority(answers []Answer) bool {
-	return slices.ContainsFunc(answers, func(a Answer) bool { return a.hasMajorityIn(answers) })
-}
-
-// hasMajorityIn reports whether the answers come from a majority of the voters that this member knows.
-func (s *Status) hasMajorityIn(answers []Answer) bool {
-	voters := filter(s.Members, func(m Member) bool { return !m.IsLearner })
-	answering := filter(voters, func(m Member) bool {
-		return slices.ContainsFunc(answers, func(a Answer) bool {
-			return a.Member == m.ID && together(s.Identity, a.Identity)
-		})
-	})
-	return IsMajority(len(answering), len(voters))
-}
-
-// IsMajority reports whether so many of the voters keep a cluster from being replaced by force (V2).
-func IsMajority(answering, voters int) bool { return answering > voters/2 }
 
 // member returns the member with an id as the answering one knows it, or nil.
 func (s *Status) member(id ID) *Member {

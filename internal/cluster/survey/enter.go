@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"holdfast/internal/cluster/quorum"
 	"holdfast/internal/state/member"
 )
 
@@ -79,7 +80,8 @@ func findLeader(s Settings, withData, silent []Answer) Verdict {
 		severalClusters = severalClusters || len(sameCluster) < len(withData)
 		// A member that waits after a recovery would count for each of two independent ones, and belongs to neither.
 		counted := filter(from(sameCluster, s.Peers), func(b Answer) bool { return b.Member != 0 || b.Last() == 0 })
-		if a.Leads > leader.Leads && (len(sameCluster) == len(withData) || IsMajority(len(counted), len(s.Peers)+1)) {
+		prevails := len(sameCluster) == len(withData) || len(counted) >= quorum.Needed(len(s.Peers)+1)
+		if a.Leads > leader.Leads && prevails {
 			leader = a
 		}
 	}
@@ -91,8 +93,10 @@ func findLeader(s Settings, withData, silent []Answer) Verdict {
 		return say(Wait, "the listed members have the data of different clusters: %s; stop those that do not belong, and move their data away", describe(withData))
 	case withData[0].Etcd:
 		return say(Wait, "%s is a member of an etcd cluster: %s", withData[0].From, adviceEtcd)
-	case hasMajority(withData):
+	case QuorumAmong(withData).Majority:
 		why += "a majority answers, so wait for its election; if that lasts, see their logs, and upgrade them if they run a release without --peers"
+	case QuorumAmong(withData).Led:
+		why += "they have just heard a leader, so check the network between it and this member, and the list"
 	default:
 		why += "a majority must be running with its data; " +
 			"only if it is lost for good, run \"holdfast recover\" on a survivor, or start one with --force-new-cluster"

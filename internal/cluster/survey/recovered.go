@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"holdfast/internal/cluster/quorum"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/shell"
 	"holdfast/internal/storage/datadir"
@@ -95,12 +96,10 @@ func (d *Directory) RecoveryObstacle(s Settings, answers []Answer) string {
 		return fmt.Sprintf("%s is starting with a recovery or --force-new-cluster too", describe(forcing))
 	case len(originals) > 0:
 		return fmt.Sprintf("this directory is a copy, and its member runs at %s", describe(originals))
-	case hasMajority(survivors):
-		return fmt.Sprintf("a quorum of the cluster answers (%s)", describe(survivors))
-	case hasMajority(withThis):
+	case QuorumAmong(withThis).Majority && !QuorumAmong(survivors).Majority:
 		return fmt.Sprintf("this member makes a quorum with those that answer (%s)", describe(survivors))
 	}
-	return ""
+	return describeQuorum(survivors)
 }
 
 // foreignPeers returns the answers of a foreign history at the peer URLs in the settings. A recovery would not stop
@@ -113,11 +112,6 @@ func besideForeign(foreign []Answer) string {
 	return fmt.Sprintf("another cluster answers at %s, as after a restore or a new bootstrap, and clients would "+
 		"write to both (to keep that cluster, move this directory away and start the member; to keep this data, "+
 		"first stop those members and move their data away)", describe(foreign))
-}
-
-// isNewer is Raft's order of logs. A longer log with an older last term has entries that were never committed.
-func isNewer(end, than ident.Position) bool {
-	return cmp.Or(cmp.Compare(end.Term, than.Term), cmp.Compare(end.Index, than.Index)) > 0
 }
 
 // NewerCopies returns a sentence for each other member that may have entries whose loss the plan has not accepted. A
@@ -135,8 +129,8 @@ func (d *Directory) NewerCopies(plan datadir.RecoveryPlan, answers []Answer) (se
 		case a.LastIndex == 0 && len(a.Members) > 0 && unaccepted(a):
 			loss.Uncompared = append(loss.Uncompared, a.From)
 			sentences = append(sentences, name+" runs an older release, which does not tell how far its log reaches.")
-		case isNewer(end, plan.Last) && isNewer(end, plan.Accepted.Log):
-			if isNewer(end, loss.Log) {
+		case quorum.IsNewer(end, plan.Last) && quorum.IsNewer(end, plan.Accepted.Log):
+			if quorum.IsNewer(end, loss.Log) {
 				loss.Log = end
 			}
 			sentences = append(sentences, fmt.Sprintf("The log of %s reaches entry %d, and that of this member "+
@@ -170,8 +164,8 @@ func (d *Directory) interruptedObstacle(s Settings, answers []Answer) string {
 		return a.Cluster == d.Cluster && a.Last() != 0 && apart(d.Identity, a.Identity)
 	})
 	switch foreign := d.foreignPeers(s, withData); {
-	case hasMajority(old):
-		return fmt.Sprintf("a quorum of the cluster answers (%s)", describe(old))
+	case QuorumAmong(old).MayServe():
+		return describeQuorum(old)
 	case len(rivals) > 0:
 		return fmt.Sprintf("members of another recovery answer (%s)", describe(rivals))
 	case len(foreign) > 0:

@@ -54,7 +54,7 @@ func AskRival(ctx context.Context, network Network, own Status, urls []string) (
 			others = append(others, m.PeerURLs...)
 		}
 	}
-	return rival, rival.hasMajorityIn(append(ask(others), rival))
+	return rival, rival.quorumIn(append(ask(others), rival)).Majority
 }
 
 // ReplacedIn returns the lineage of a running member whose recovery has replaced the history of this one (V6).

@@ -45,7 +45,9 @@ type Entry struct {
 // Run asks the other peer URLs again and again, with growing pauses, until this member may serve, may found a cluster,
 // or is admitted to one. It returns an error if the start is refused or ctx ends.
 func (s *Starter) Run(ctx context.Context, d Directory) (e Entry, err error) {
+	begun := s.Clock.Now()
 	for pause := firstPause; ; pause = min(2*pause, longestPause) {
+		d.Waited = s.Clock.Now() - begun
 		if e.Verdict, err = s.round(ctx, d); err != nil {
 			return e, err
 		}
@@ -74,7 +76,7 @@ func (s *Starter) Run(ctx context.Context, d Directory) (e Entry, err error) {
 			}
 			e.Why = fmt.Sprintf("the leader at %s has not admitted this member yet: %v", e.Leader, err)
 		}
-		d.Removed = d.Cluster != 0 // a member with data comes here only if it was removed
+		d.Removed = d.Cluster != 0 && !s.Force // any other member with data comes here only if it was removed
 		s.Waiting(e.Why)
 		timer := s.Clock.NewTimer(pause)
 		select {

@@ -5,7 +5,7 @@
 //
 //	V1  A directory that has not served at its peer URL does not begin to serve alone while a peer URL of the settings
 //	    answers with the data of another cluster. One that has served there only warns.
-//	V2  --force-new-cluster does not replace a cluster of which a majority answers, and no sentence advises it then.
+//	V2  --force-new-cluster does not replace a cluster with a working quorum, and no sentence advises it then.
 //	    Of members that start with it at the same time, at most one is forced.
 //	V3  The refusals of V1 and V2 are recorded. Only the operator lifts them.
 //	V4  A member of another founding, with the same ids but other directories, never decides about this one.
@@ -13,8 +13,8 @@
 //	    before the restore. V1 still holds for a cluster of one.
 //	V6  A member whose history a recovery has replaced never serves it again once it knows that, even with a majority.
 //	    This is the exception to V5. Its answers never decide about a member of the recovered history.
-//	V7  A recovery does not begin while a quorum, another recovery or a listed member of a foreign history answers.
-//	    Two that have begun stop nobody.
+//	V7  A recovery does not begin while a quorum may work, or another recovery or a listed member of a foreign history
+//	    answers. Two that have begun stop nobody.
 //	V8  A member whose cluster has had a quorum does not believe a non-member that it has lost its data.
 //	H1  An empty directory never takes over the id of a member that has run.
 //	H2  A list founds a cluster only after every listed member has answered that it is empty and has the same list.
@@ -35,6 +35,7 @@ import (
 	"time"
 
 	"holdfast/internal/cluster/node"
+	"holdfast/internal/cluster/quorum"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/member"
 	"holdfast/internal/storage/datadir"
@@ -55,6 +56,10 @@ type Status struct {
 	// LastIndex and LastTerm are those of the last entry in its log. Releases up to 0.5.0 do not tell them.
 	LastIndex ident.Index `json:"lastIndex,omitempty"`
 	LastTerm  ident.Term  `json:"lastTerm,omitempty"`
+	// Leader is its last contact with a leader, and Joint is set during a change of several voters. Releases up to
+	// 0.6.0 tell neither.
+	Leader quorum.Contact `json:"leader,omitzero"`
+	Joint  *Joint         `json:"joint,omitempty"`
 	// Ran has the members that it knows to have run, and Removed those that it knows to be removed. Only 0.3.0 reads Ran.
 	Ran     []ID `json:"ran,omitempty"`
 	Removed []ID `json:"removed,omitempty"`
@@ -104,6 +109,7 @@ func StatusOf(n *node.Node, met func(ident.MemberID) uint64) Status {
 	s := Status{Identity: identityOf(id, n.Lineage), Term: uint64(state.Term),
 		LastIndex: last.Index, LastTerm: last.Term, Members: []Member{}}
 	s.Unapplied = last.Index > n.Applied().Position.Index // before the members are read, which these entries may change
+	s.Leader, s.Joint = n.LeaderContact(), JointOf(n.Voters())
 	if state.Leading {
 		s.Leads = s.Term
 	}
@@ -142,6 +148,7 @@ type Directory struct {
 	Forced   bool            // --force-new-cluster was applied at the last start
 	Restored bool            // a restore has made it
 	Removed  bool            // an earlier round of this start has learned that the member was removed
+	Waited   time.Duration   // since the first round of this start
 
 	Recovers   bool                 // it has the plan of a recovery, which has not begun
 	Plan       datadir.RecoveryPlan // that plan, or one whose recovery has begun

@@ -212,7 +212,17 @@ func (s *siteStory) stopSurvivor(h *host) recovery {
 var errKilled = errors.New("the command was killed")
 
 // command runs "holdfast recover --yes --discard-newer" on a stopped host, and adds its plan to r.
+// Like an operator, it tries again if the command says so.
 func (s *siteStory) command(r *recovery) error {
+	err := s.commandOnce(r)
+	if err != nil && strings.Contains(err.Error(), "try again in") {
+		s.Until(4*r.at.settings().ElectionTimeout, func() bool { return false })
+		return s.commandOnce(r)
+	}
+	return err
+}
+
+func (s *siteStory) commandOnce(r *recovery) error {
 	h := r.at
 	l, ended := h.newLife(), false
 	var p takeover.Proposal

@@ -10,7 +10,6 @@ import (
 
 	"github.com/dustin/go-humanize/english"
 
-	"holdfast/internal/cluster/survey"
 	"holdfast/internal/lib/shell"
 )
 
@@ -103,7 +102,7 @@ func (f *facts) checkQuorum(r *findingList) {
 		}
 	}
 	voters, missing := f.votes()
-	if answering, quorum := voters-len(missing), voters/2+1; !survey.IsMajority(answering, voters) && !f.hasQuorum() && voters > 0 {
+	if answering, quorum := voters-len(missing), voters/2+1; answering < quorum && !f.hasQuorum() && voters > 0 {
 		count := fmt.Sprint(answering)
 		if answering > 0 {
 			count = "Only " + count

@@ -1,0 +1,129 @@
+// Package quorum decides from the answers of running members whether anybody has a working quorum.
+//
+// It has two kinds of evidence, and needs both. A majority that is in an election has no leader, so the answers are
+// counted. A majority that the caller cannot reach does not answer, so the members also tell of their leader.
+//
+// Invariants:
+//
+//	Q1  There is a majority only if one of the members could win an election among them. In a joint configuration
+//	    that takes a majority of each half.
+//	Q2  A leader counts for two election timeouts after a member has heard it.
+//	Q3  A further answer never takes a quorum away.
+//
+// Use: the survey, "holdfast recover", "holdfast member roles" and the doctor make a View of each answer, and call
+// Judge. The package has no I/O and no clock.
+package quorum
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"holdfast/internal/lib/ident"
+)
+
+// View is what one running member says about its cluster.
+type View struct {
+	Member ident.MemberID
+	// Voters is its configuration. It is empty if that is unknown; the member then only votes for others.
+	Voters Voters
+	// Log is the last entry of its log. It is zero if that is unknown; the member then votes for anybody.
+	Log ident.Position
+	// Led says that it leads, or has recently heard a leader (Q2). It is false if that is unknown.
+	Led bool
+}
+
+// Verdict is the result of Judge.
+type Verdict struct {
+	// Majority says that these members can elect a leader without any other (Q1).
+	Majority bool
+	// Led says that one of them has recently heard a leader. That is no proof: the leader may have died since.
+	Led bool
+}
+
+// MayServe reports whether the cluster may still acknowledge writes, so that nothing must replace it.
+func (v Verdict) MayServe() bool { return v.Majority || v.Led }
+
+// Judge says whether a cluster has a working quorum. The views must be of one history.
+func Judge(views []View) (v Verdict) {
+	for _, candidate := range views {
+		v.Majority = v.Majority || candidate.canWin(views)
+		v.Led = v.Led || candidate.Led
+	}
+	return v
+}
+
+// canWin follows Raft's election. A candidate counts by its own configuration, and gets no vote from a newer log. So a
+// member with an outdated configuration makes no majority of members that have since lost their votes.
+func (c View) canWin(views []View) bool {
+	grants := func(id ident.MemberID) bool {
+		return slices.ContainsFunc(views, func(v View) bool { return v.Member == id && !IsNewer(v.Log, c.Log) })
+	}
+	return c.Voters.Has(c.Member) && c.Voters.Spare(grants) >= 0
+}
+
+// IsNewer is Raft's order of logs. A longer log with an older last term has entries that were never committed.
+func IsNewer(end, than ident.Position) bool {
+	return cmp.Or(cmp.Compare(end.Term, than.Term), cmp.Compare(end.Index, than.Index)) > 0
+}
+
+// Voters are those of a Raft configuration. Outgoing is empty unless the configuration is joint.
+type Voters struct {
+	Incoming, Outgoing []ident.MemberID
+}
+
+// VotersOf converts the lists of Raft or of a message.
+func VotersOf[ID ~uint64](incoming, outgoing []ID) Voters {
+	convert := func(ids []ID) (converted []ident.MemberID) {
+		for _, id := range ids {
+			converted = append(converted, ident.MemberID(id))
+		}
+		return converted
+	}
+	return Voters{convert(incoming), convert(outgoing)}
+}
+
+// Joint reports whether a change of the voters is under way.
+func (v Voters) Joint() bool { return len(v.Outgoing) > 0 }
+
+// Has reports whether a member votes in either half.
+func (v Voters) Has(id ident.MemberID) bool {
+	return slices.Contains(v.Incoming, id) || slices.Contains(v.Outgoing, id)
+}
+
+// Spare returns how many of the voters that are up may fail before a half loses its majority. It is negative if a half
+// has none.
+func (v Voters) Spare(up func(ident.MemberID) bool) int {
+	spareIn := func(half []ident.MemberID) int {
+		count := 0
+		for _, id := range half {
+			if up(id) {
+				count++
+			}
+		}
+		return count - Needed(len(half))
+	}
+	if v.Joint() {
+		return min(spareIn(v.Incoming), spareIn(v.Outgoing))
+	}
+	return spareIn(v.Incoming)
+}
+
+// Needed returns the smallest majority of so many voters.
+func Needed(voters int) int { return voters/2 + 1 }
+
+// Contact is a member's last contact with a leader. The zero value means none, or a release that does not tell.
+type Contact struct {
+	Age             time.Duration `json:"age"` // 0 at the leader
+	ElectionTimeout time.Duration `json:"electionTimeout"`
+}
+
+// Remaining returns for how much longer the contact counts (Q2). A voter campaigns after two election timeouts at the
+// latest, so a cluster that works is not silent for longer.
+func (c Contact) Remaining() time.Duration { return max(0, 2*c.ElectionTimeout-c.Age) }
+
+// Outlives reports whether the contact shows that a quorum has worked after a moment that was so long ago. A leader
+// without a majority steps down within two election timeouts. The third one is a margin.
+func (c Contact) Outlives(ago time.Duration) bool {
+	return c.Remaining() > 0 && ago-c.Age > 3*c.ElectionTimeout
+}

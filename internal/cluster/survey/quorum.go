@@ -1,0 +1,94 @@
+package survey
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"holdfast/internal/cluster/quorum"
+	"holdfast/internal/lib/ident"
+)
+
+// This file turns answers into the views of package quorum, which decides whether a cluster has a working quorum.
+
+// Joint has the two halves of a joint configuration.
+type Joint struct {
+	Incoming []ID `json:"incoming"`
+	Outgoing []ID `json:"outgoing"`
+}
+
+// JointOf returns the halves of a configuration, or nil if it is not joint.
+func JointOf(v quorum.Voters) *Joint {
+	if !v.Joint() {
+		return nil
+	}
+	var j Joint
+	for _, id := range v.Incoming {
+		j.Incoming = append(j.Incoming, ID(id))
+	}
+	for _, id := range v.Outgoing {
+		j.Outgoing = append(j.Outgoing, ID(id))
+	}
+	return &j
+}
+
+// View returns what the answering member says about its quorum.
+func (s *Status) View() quorum.View {
+	v := quorum.View{Member: ident.MemberID(s.Member), Led: s.Leader.Remaining() > 0,
+		Log: ident.Position{Index: s.LastIndex, Term: s.LastTerm}}
+	if s.Joint != nil {
+		v.Voters = quorum.VotersOf(s.Joint.Incoming, s.Joint.Outgoing)
+		return v
+	}
+	for _, m := range s.Members {
+		if !m.IsLearner {
+			v.Voters.Incoming = append(v.Voters.Incoming, ident.MemberID(m.ID))
+		}
+	}
+	return v
+}
+
+// quorumIn judges the cluster of this member by those of the answers that belong to it.
+func (s *Status) quorumIn(answers []Answer) quorum.Verdict {
+	var views []quorum.View
+	for _, a := range answers {
+		if together(s.Identity, a.Identity) {
+			views = append(views, a.View())
+		}
+	}
+	return quorum.Judge(views)
+}
+
+// QuorumAmong says whether any of the clusters that have given these answers has a working quorum.
+func QuorumAmong(answers []Answer) (v quorum.Verdict) {
+	for _, a := range answers {
+		one := a.quorumIn(answers)
+		v.Majority, v.Led = v.Majority || one.Majority, v.Led || one.Led
+	}
+	return v
+}
+
+// describeQuorum returns the evidence that a cluster of these answers may still serve, or "" if there is none.
+func describeQuorum(answers []Answer) string {
+	switch v := QuorumAmong(answers); {
+	case v.Majority:
+		return fmt.Sprintf("a quorum of the cluster answers (%s)", describe(answers))
+	case v.Led:
+		led := filter(answers, func(a Answer) bool { return a.View().Led })
+		var remaining time.Duration
+		for _, a := range led {
+			remaining = max(remaining, a.Leader.Remaining())
+		}
+		return fmt.Sprintf("%s has just heard a leader, so the cluster may still serve, and only this member may be "+
+			"cut off (if the voters have only just failed, try again in %v)",
+			describe(led), remaining.Truncate(time.Second)+time.Second)
+	}
+	return ""
+}
+
+// servesWithout reports whether the answers prove that a cluster works without the member that has asked. A leader that
+// a member has heard is proof only if it has outlived the beginning of this start.
+func (d *Directory) servesWithout(answers []Answer) bool {
+	outlives := func(a Answer) bool { return a.Leader.Outlives(d.Waited) }
+	return QuorumAmong(answers).Majority || slices.ContainsFunc(answers, outlives)
+}
