@@ -132,6 +132,41 @@ func testTokenLivesAfterItsLastUse(t *testing.T) {
 	}
 }
 
+// A restart with a lower TTL ends the idle tokens, keeps those that are in use, and changes no record (auth.A8).
+func TestLowerTokenTTL(t *testing.T) { membertest.Virtual(t, testLowerTokenTTL) }
+
+func testLowerTokenTTL(t *testing.T) {
+	fs, c := vfs.NewMem(), settings()
+	c.AuthTokenTTL, c.BcryptCost = 315_360_000, 4
+	w := &authFixture{t: t}
+	w.serveUsers(c, inMemory(fs))
+	w.makeUsers()
+	idle := w.token
+	w.login()
+	keepUsing := func() {
+		for range 8 {
+			time.Sleep(20 * time.Second)
+			if err := w.use(); err != nil {
+				t.Fatalf("with a TTL of %d s, a token that is in use gets: %v", c.AuthTokenTTL, err)
+			}
+		}
+	}
+	keepUsing()
+	if err := w.member.Close(); err != nil {
+		t.Fatal(err)
+	}
+	c.AuthTokenTTL = 120
+	w.serveUsers(c, inMemory(fs))
+	keepUsing()
+	w.token = idle
+	if err := w.use(); status.Convert(err).Message() != "etcdserver: invalid auth token" {
+		t.Errorf("the idle token gets: %v", err)
+	}
+	if n := w.member.Node().Auth().Tokens(); n != 2 {
+		t.Errorf("the member has %d records of tokens, want both", n)
+	}
+}
+
 // A member that is behind accepts a token that another member has just issued. Only Go's client would log in again.
 func TestNewTokenAtAnotherMember(t *testing.T) {
 	membertest.Virtual(t, func(t *testing.T) {

@@ -24,6 +24,8 @@ func (m *Member) reportFacts(r metric.Report, quota int64) {
 
 	r.Gauge("etcd_server_quota_backend_bytes", "The quota for live data in bytes; -1 if there is no quota.", float64(quota))
 	r.Gauge("etcd_debugging_auth_revision", "The auth revision.", float64(m.node.Auth().Snapshot().Revision()))
+	r.Gauge("holdfast_simple_tokens", "Simple tokens that the cluster stores, including recently expired ones.",
+		float64(m.node.Auth().Tokens()))
 	r.Gauge("etcd_disk_defrag_inflight", "Whether a defragmentation is running: always 0, because none is needed.", 0)
 	backup := 0.0
 	last, _, _ := m.node.Snapshots.LastBackup(false) // without a backup, last is zero and BackupTime finds nothing

@@ -61,7 +61,7 @@ type Control struct {
 
 // New returns the access control of a member.
 func New(n Node, o Options) *Control {
-	o.Tokens = cmp.Or(o.Tokens, Tokens{simple: true, ttl: defaultTokenTTL})
+	o.Tokens = cmp.Or(o.Tokens, Tokens{simple: true, ttl: auth.DefaultTokenTTL})
 	front, _ := n.(Front)
 	return &Control{node: n, front: front, o: o, passwords: newPasswords(o.BcryptCost)}
 }

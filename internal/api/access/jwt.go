@@ -24,9 +24,6 @@ type Tokens struct {
 	jwt    *jwtKeys
 }
 
-// defaultTokenTTL is the TTL of simple tokens and of JSON web tokens, as in etcd.
-const defaultTokenTTL = 5 * time.Minute
-
 // ParseTokens parses the setting auth-token: "simple", "" for no tokens at all, or "jwt" with options. ttl applies to
 // simple tokens. read returns the content of a key file. The errors are sentences for the operator.
 func ParseTokens(setting string, ttl time.Duration, read func(name string) ([]byte, error)) (Tokens, error) {
@@ -44,11 +41,11 @@ func ParseTokens(setting string, ttl time.Duration, read func(name string) ([]by
 	switch kind {
 	case "simple":
 		if ttl <= 0 {
-			ttl = defaultTokenTTL
+			ttl = auth.DefaultTokenTTL
 		}
 		return Tokens{simple: true, ttl: ttl}, nil
 	case "":
-		return Tokens{ttl: defaultTokenTTL}, nil
+		return Tokens{ttl: auth.DefaultTokenTTL}, nil
 	case "jwt":
 		keys, err := parseJWT(options, read)
 		if err != nil {
@@ -88,7 +85,7 @@ var (
 
 // parseJWT reads the options of --auth-token=jwt, and the key files that they name.
 func parseJWT(options map[string]string, read func(string) ([]byte, error)) (*jwtKeys, error) {
-	k := &jwtKeys{ttl: defaultTokenTTL}
+	k := &jwtKeys{ttl: auth.DefaultTokenTTL}
 	k.mu.verified = make(map[[sha256.Size]byte]verifiedToken)
 	if v := options["ttl"]; v != "" {
 		ttl, err := timetext.ParseDuration(v)

@@ -39,7 +39,8 @@ func tokenID(token string) command.TokenID {
 func (c *Control) tokenIdentity(token string, users *auth.Snapshot) (auth.Identity, bool) {
 	switch {
 	case c.o.Tokens.jwt != nil:
-		return c.o.Tokens.jwt.identity(token, time.Now())
+		claimed, valid := c.o.Tokens.jwt.identity(token, time.Now())
+		return users.Refresh(claimed), valid
 	case c.o.Tokens.simple:
 		return c.simpleIdentity(tokenID(token), users)
 	}
@@ -50,10 +51,10 @@ func (c *Control) tokenIdentity(token string, users *auth.Snapshot) (auth.Identi
 func (c *Control) simpleIdentity(id command.TokenID, users *auth.Snapshot) (auth.Identity, bool) {
 	known := c.node.Auth().Token(id)
 	now, _ := c.node.ClusterTime()
-	if known == nil || !known.Alive(now) {
+	if known == nil || !known.Alive(now, c.TokenTTL()) {
 		return auth.Identity{}, false
 	}
-	if known.Use(now) {
+	if known.Use(now, c.TokenTTL()) {
 		c.node.TokenUsed(known)
 	}
 	return auth.Identity{Name: known.User, Revision: users.Revision()}, true
@@ -65,7 +66,7 @@ func (c *Control) SimpleTokenOf(ctx context.Context) (command.TokenID, bool) {
 	return tokenID(token), ok && c.o.Tokens.simple
 }
 
-// TokenTTL returns for how long a token that this member issues is valid without a use.
+// TokenTTL returns for how long this member accepts a token without a use. The tokens that it issues have this TTL.
 func (c *Control) TokenTTL() time.Duration { return c.o.Tokens.ttl }
 
 // AuthoriseRenewalByToken authorises a renewal for another member, whose client has shown the token with this ID. An ID

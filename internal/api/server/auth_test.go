@@ -83,7 +83,7 @@ func TestSimpleTokenLivesAfterItsLastUse(t *testing.T) {
 		}
 		w.node.flush(t)
 		now, _ := w.node.ClusterTime()
-		if token := w.node.replayed(t).Token(id); token == nil || !token.Alive(now+ttl*3/4) {
+		if token := w.node.replayed(t).Token(id); token == nil || !token.Alive(now+ttl*3/4, time.Duration(ttl)) {
 			t.Fatal("a restart forgets more than a quarter of the TTL")
 		}
 	}
@@ -296,6 +296,52 @@ func TestJSONWebTokens(t *testing.T) {
 	if w.node.Auth().Tokens() != 0 {
 		t.Error("the store keeps JSON web tokens")
 	}
+}
+
+// From machine version 8 on, a JSON web token lasts as long as its user's password, and the current permissions decide.
+func TestJSONWebTokenOutlastsOtherChanges(t *testing.T) {
+	key := func(string) ([]byte, error) { return []byte("secret"), nil }
+	tokens, err := access.ParseTokens("jwt,sign-method=HS256,priv-key=secret,ttl=1h", time.Minute, key)
+	if err != nil {
+		t.Fatal(err)
+	}
+	w := newWorld(t, Options{Tokens: tokens}, permission(authpb.Permission_READWRITE, "a", ""))
+	apply := func(kind command.Kind, payload []byte) {
+		t.Helper()
+		r, err := w.node.apply(command.Command{Kind: kind, AuthRevision: command.ByMember, Payload: payload})
+		if err := errors.Join(err, r.Err); err != nil {
+			t.Fatal(err)
+		}
+	}
+	change := func(op command.AuthOp, user string) {
+		t.Helper()
+		apply(command.KindAuth, command.AppendAuthChange(nil, &command.AuthChange{Op: op, User: user, Role: "r"}))
+	}
+	raise := func(to uint32) {
+		apply(command.KindVersionRaise, command.AppendVersionRaise(nil, &command.VersionRaise{Version: to}))
+	}
+	put := func(user string) error {
+		_, err := w.kv.Put(w.as(user), &pb.PutRequest{Key: []byte("a")})
+		return err
+	}
+	const outdated = "revision of auth store is old"
+	raise(machine.TokensVersion - 1)
+	change(command.UserAdd, "newcomer")
+	w.denied("before the version is raised", put("alice"), outdated)
+	raise(machine.TokensVersion)
+	w.allowed("the same token afterwards", put("alice"))
+	change(command.UserRevokeRole, "alice")
+	w.denied("without the role", put("alice"), "permission denied")
+	change(command.UserGrantRole, "bob")
+	w.allowed("with a role that is newer than the token", put("bob"))
+	change(command.UserChangePassword, "bob")
+	w.denied("after a new password", put("bob"), outdated)
+	change(command.UserDelete, "alice")
+	w.denied("after the deletion", put("alice"), outdated)
+	change(command.UserAdd, "alice")
+	change(command.UserGrantRole, "alice")
+	w.denied("as another alice", put("alice"), outdated)
+	w.allowed("root", put("root"))
 }
 
 // BenchmarkAuthorisePut measures identifying the caller and authorising a put.

@@ -1,6 +1,9 @@
 package node
 
 import (
+	"cmp"
+	"time"
+
 	"holdfast/internal/state/auth"
 	"holdfast/internal/state/command"
 )
@@ -9,6 +12,11 @@ import (
 
 // Auth returns the users, roles and tokens, for readers.
 func (n *Node) Auth() *auth.Store { return n.Replica.Machine().Auth() }
+
+// shortestTokenTTL returns the shortest time without a use after which this member refuses one of the tokens.
+func (n *Node) shortestTokenTTL() time.Duration {
+	return n.Auth().ShortestTTL(cmp.Or(time.Duration(n.Settings.AuthTokenTTL)*time.Second, auth.DefaultTokenTTL))
+}
 
 // TokenUsed records that the last use of a token should be logged. The caller has got true from auth.Token.Use.
 func (n *Node) TokenUsed(token *auth.Token) { n.TokenUses.used.put(token) }

@@ -27,8 +27,8 @@ type timekeeper struct {
 
 	mu struct {
 		sync.Mutex
-		applied      ident.Index
-		lease, token time.Duration // their shortest TTLs at that index
+		applied ident.Index
+		lease   time.Duration // the shortest TTL of a lease at that index
 	}
 }
 
@@ -92,10 +92,10 @@ func (n *Node) mayWithholdTime() bool {
 	mu.Lock()
 	defer mu.Unlock()
 	if mu.applied != applied.Position.Index {
-		mu.applied, mu.lease, mu.token = applied.Position.Index, n.Leases().ShortestTTL(), n.Auth().ShortestTTL()
+		mu.applied, mu.lease = applied.Position.Index, n.Leases().ShortestTTL()
 	}
 	// A token ends without an entry, so lost time could make an expired one valid again.
-	interval := min(mu.lease/2, mu.token/100)
+	interval := min(mu.lease/2, n.shortestTokenTTL()/100)
 	if !inherited { // a failover would lose the whole interval
 		interval = min(interval, mu.lease/100)
 	}

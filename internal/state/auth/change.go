@@ -77,6 +77,7 @@ func (s *Store) disable() error {
 // bumpRevision raises the auth revision.
 func (s *Store) bumpRevision() {
 	next := s.editable()
+	s.dateImportedPasswords(next.revision)
 	next.revision++
 	s.w.SetAuth(stateKey, encodeState(next.enabled, next.revision))
 }
@@ -278,11 +279,4 @@ func (s *Store) revokePermission(name string, p *command.Permission) error {
 
 func sameInterval(a, b command.Interval) bool {
 	return a.Shape == b.Shape && bytes.Equal(a.Start, b.Start) && bytes.Equal(a.End, b.End)
-}
-
-// sortedIDs returns the ids of a set in order, so that all members process them alike.
-func sortedIDs(set map[command.TokenID]*Token) []command.TokenID {
-	ids := slices.Collect(maps.Keys(set))
-	slices.SortFunc(ids, func(a, b command.TokenID) int { return bytes.Compare(a[:], b[:]) })
-	return ids
 }

@@ -14,6 +14,10 @@
 //	    knows only hashes of passwords and the SHA-256 of tokens.
 //	A6  Changes here do not raise the revision of keys. Each change of users, roles or permissions
 //	    raises the auth revision by one, and so does disabling authentication.
+//	A7  A user's number of tokens never refuses a login. At the limit, the login replaces the token
+//	    whose last logged use is the oldest.
+//	A8  Records change only through the log. A member's own TTL decides which tokens it accepts,
+//	    and never which records it has.
 //
 // # Records
 //
@@ -29,15 +33,18 @@
 //	                    end (8, nanoseconds of cluster time) | crc (4)
 //
 // since is the auth revision at which the user's password was last set. Permissions checked for this name before that
-// are not valid any more, because the name may have belonged to somebody else. A store without the first record has
-// never had users. Its auth revision is 1, and authentication is disabled.
+// are not valid any more, because the name may have belonged to somebody else. It is 0 for a user who was imported
+// from etcd, until dateImportedPasswords sets it. A store without the first record has never had users. Its auth
+// revision is 1, and authentication is disabled.
 //
 // # Tokens
 //
-// A token ends when it was not used for its TTL, in cluster time. Each member records the uses that it sees
-// (Token.Use), and logs a use (command.TokenTouch) when it would extend the recorded end by more than a quarter of the
-// TTL. So uses are known after a restart and to other members. The record of a token is deleted one TTL after its end,
-// so that a use that is still being logged finds it.
+// A simple token ends when it was not used for its TTL, in cluster time. Each member records the uses that it sees
+// (Token.Use), and logs a use (command.TokenTouch) at the latest when the last logged one is a quarter of the TTL old.
+// So uses are known after a restart and to other members. The record of a token is deleted one TTL after its end, so
+// that a use that is still being logged finds it.
+//
+// JSON web tokens have no records. Snapshot.Refresh decides whether one is outdated.
 //
 // # Use
 //

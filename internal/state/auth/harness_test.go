@@ -2,7 +2,6 @@ package auth
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 	"testing"
 
@@ -74,14 +73,8 @@ func describe(s *Store) string {
 		}
 		text += "\n"
 	}
-	all := map[command.TokenID]*Token{}
-	for i := range s.tokens.shards {
-		if shard := s.tokens.shards[i].Load(); shard != nil {
-			maps.Copy(all, *shard)
-		}
-	}
-	for _, id := range sortedIDs(all) {
-		text += fmt.Sprintf("token %x of %q ttl %d end %d\n", id[:4], all[id].User, all[id].TTL, all[id].end.Load())
+	for _, token := range slices.SortedFunc(slices.Values(s.tokens.deletions.tokens), compareIDs) {
+		text += fmt.Sprintf("token %x of %q ttl %d end %d\n", token.ID[:4], token.User, token.TTL, token.end.Load())
 	}
 	return text + fmt.Sprintf("%d tokens\n", s.Tokens())
 }

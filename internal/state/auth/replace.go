@@ -19,6 +19,7 @@ func (s *Store) Replace(records []command.Record) error {
 		return err
 	}
 	now := s.Current()
+	before := now.revision // now may be the snapshot that is edited below
 	users := changedNames(now.users, given.users, sameUser)
 	roles := changedNames(now.roles, given.roles, func(a, b *Role) bool { return bytes.Equal(encodeRole(a), encodeRole(b)) })
 	revision := max(now.revision, given.revision)
@@ -63,6 +64,7 @@ func (s *Store) Replace(records []command.Record) error {
 	for _, u := range next.users {
 		next.resolve(u)
 	}
+	s.dateImportedPasswords(before)
 	s.w.SetAuth(stateKey, encodeState(next.enabled, next.revision))
 	return nil
 }

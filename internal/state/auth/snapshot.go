@@ -17,7 +17,7 @@ type User struct {
 	Hash       []byte   // bcrypt hash of the password; empty if the user cannot log in with one
 	NoPassword bool     // the user logs in only with a certificate
 	Roles      []string // in order
-	Since      uint64   // auth revision at which the password was last set
+	Since      uint64   // auth revision at which the password was last set, or sinceUnknown
 
 	root        bool
 	read, write command.Spans
@@ -36,6 +36,7 @@ type Snapshot struct {
 	revision uint64
 	users    map[string]*User
 	roles    map[string]*Role
+	rules    Rules
 }
 
 // firstRevision is the auth revision of a store without users, as in etcd.

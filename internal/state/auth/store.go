@@ -2,7 +2,10 @@ package auth
 
 import (
 	"fmt"
+	"math"
+	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -87,6 +90,15 @@ func (s *Store) Token(id command.TokenID) *Token { return s.tokens.find(id) }
 // Any goroutine may call it.
 func (s *Store) Tokens() int { return int(s.tokens.count.Load()) }
 
+// ShortestTTL returns the shortest TTL of the tokens at a member whose own setting is memberTTL. Without tokens it
+// returns the longest duration. Any goroutine may call it.
+func (s *Store) ShortestTTL(memberTTL time.Duration) time.Duration {
+	if shortest := s.tokens.shortest.Load(); shortest != 0 {
+		return min(time.Duration(shortest), memberTTL)
+	}
+	return math.MaxInt64
+}
+
 // Due reports whether records of tokens must be deleted at the time now, which a command.TokenTouch
 // does. Any goroutine may call it.
 func (s *Store) Due(now uint64) bool {
@@ -121,7 +133,8 @@ func (s *Store) editable() *Snapshot {
 	return s.next
 }
 
-// sweepTokens is the maximum number of token records that one command deletes.
+// sweepTokens is the maximum number of tokens that one command deletes because they have expired. It may delete as many
+// because their user has too many.
 const sweepTokens = 1024
 
 // Grant adds a token at the time now. The errors are ErrAuthFailed and ErrNotEnabled, and ErrOldRevision if the user's
@@ -142,10 +155,23 @@ func (s *Store) Grant(g *command.TokenGrant, stamp, now uint64) error {
 	if s.tokens.find(g.Token) != nil {
 		return ErrAuthFailed // two random numbers of 192 bits are never equal
 	}
+	s.makeRoom(g.User, current.rules.MaxTokens)
 	end := saturatingAdd(now, g.TTL)
-	s.tokens.add(g.Token, g.User, g.TTL, end)
+	token := s.tokens.add(g.Token, g.User, g.TTL, end)
+	token.logins.Store(token.owner.logins.Load())
 	s.w.SetAuth(tokenKey(g.Token), encodeToken(g.User, g.TTL, end))
 	return nil
+}
+
+// makeRoom deletes the least recently used tokens of a user, until one more is within the limit (A7). A user may be far
+// above it when the limit begins. Then each login deletes sweepTokens, so that no command takes long.
+func (s *Store) makeRoom(user string, limit int) {
+	if limit == 0 {
+		return
+	}
+	for range min(len(s.tokens.of(user))+1-limit, sweepTokens) {
+		s.deleteToken(s.tokens.of(user)[0])
+	}
 }
 
 // Touch extends each used token to one TTL after its use, and stores that. It then deletes tokens that expired long
@@ -156,11 +182,12 @@ func (s *Store) Touch(t *command.TokenTouch, now uint64) {
 		if token == nil {
 			continue
 		}
-		token.logging.Store(false)
+		token.logins.Store(token.owner.logins.Load())
 		if end := saturatingAdd(min(use.Used, now), token.TTL); end > token.end.Load() {
-			token.end.Store(end)
+			s.tokens.extend(token, end)
 			s.w.SetAuth(tokenKey(use.Token), encodeToken(token.User, token.TTL, end))
 		}
+		token.logging.Store(false)
 	}
 	s.deleteExpired(now)
 }
@@ -183,7 +210,7 @@ func (s *Store) deleteToken(token *Token) {
 
 // deleteUserTokens deletes all tokens of a user. The order is the same on every member.
 func (s *Store) deleteUserTokens(name string) {
-	for _, id := range sortedIDs(s.tokens.byUser[name]) {
-		s.deleteToken(s.tokens.find(id))
+	for _, token := range slices.SortedFunc(slices.Values(s.tokens.of(name)), compareIDs) {
+		s.deleteToken(token)
 	}
 }

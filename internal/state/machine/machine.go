@@ -127,6 +127,8 @@ func (m *Machine) load(undoing func() error) error {
 	if m.auth, err = auth.Open(m.db.DB); err != nil {
 		return err
 	}
+	m.auth.SetRules(findVersion(m.state.MachineVersion).Auth) // Open has checked the version
+	m.auth.Publish()
 	if m.kv.Revision() != m.state.Revision || m.kv.Compacted() != m.state.Compacted {
 		return fmt.Errorf("the keys stand at revision %d, compacted %d, the applied record at %d and %d",
 			m.kv.Revision(), m.kv.Compacted(), m.state.Revision, m.state.Compacted)

@@ -207,7 +207,10 @@ func (p *Pending) apply(e Entry) error {
 			return fmt.Errorf("command %d: %w", i, err)
 		}
 	}
-	after.MachineVersion = p.version
+	if p.version != after.MachineVersion {
+		after.MachineVersion = p.version
+		p.machine.auth.SetRules(findVersion(p.version).Auth)
+	}
 	p.endEntry(after, true, len(p.entry.Commands))
 	return nil
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"holdfast/internal/state/auth"
 	"holdfast/internal/state/command"
 )
 
@@ -18,11 +19,12 @@ type Version struct {
 	Packs     bool           // members may store rows in packed form
 	Order     bool           // versions of keys keep their order within a revision, and HashKV is that of etcd
 	Blobs     bool           // members may store large values in blob files
+	Auth      auth.Rules     // when a JSON web token is outdated, and how many simple tokens a user may have
 	seed      uint64         // seed of the digest's hash
 }
 
 // Versions lists all versions that this program supports, oldest first and without gaps.
-var Versions = append([]Version{
+var Versions = andNext([]Version{
 	{
 		Number: 1,
 		Kinds:  firstKinds,
@@ -74,19 +76,31 @@ var Versions = append([]Version{
 		Packs:     true,
 		Blobs:     true,
 	},
-}, next()...)
+	{
+		Number:    8,
+		Kinds:     recoveryKinds,
+		Digest:    "xxhash64 chain 1 with notes, following and recoveries",
+		Changelog: true,
+		Order:     true,
+		Packs:     true,
+		Blobs:     true,
+		Auth:      auth.Rules{LastingJWTs: true, MaxTokens: auth.MaxTokens},
+	},
+})
 
 // withNext is set by the linker for the test of upgrades, which needs a build with one more version.
 var withNext string
 
-// next returns that version. It differs from the last in its digest only, so that the test notices members that do not
-// switch at the same entry.
-func next() []Version {
+// andNext adds that version in such a build. It differs from the last in its digest only, so that the test notices
+// members that do not switch at the same entry.
+func andNext(versions []Version) []Version {
 	if withNext == "" {
-		return nil
+		return versions
 	}
-	return []Version{{Number: 8, Kinds: recoveryKinds, Digest: "that of version 7 with seed 8",
-		Changelog: true, Order: true, Packs: true, Blobs: true, seed: 8}}
+	next := versions[len(versions)-1]
+	next.Number++
+	next.Digest, next.seed = next.Digest+", with another seed", uint64(next.Number)
+	return append(versions, next)
 }
 
 // firstKinds are the commands of version 1.
@@ -111,6 +125,7 @@ const (
 	ChangelogVersion = 2 // the first version that makes changelog records
 	FollowVersion    = 4 // the first version that follows other stores
 	RolesVersion     = 7 // the first version that has observers and recoveries
+	TokensVersion    = 8 // the first version with lasting JSON web tokens, and a limit of simple tokens
 )
 
 // Oldest returns the oldest version that this program supports. The first store of a new cluster has it, so that

@@ -44,6 +44,7 @@ func checkAll(f *facts) *findingList {
 		f.checkOwnState(r, m)
 	}
 	f.checkContent(r)
+	f.checkTokens(r, members)
 	r.sorted()
 	return r
 }
@@ -234,6 +235,17 @@ func (f *facts) checkContent(r *findingList) {
 		r.add("many-leases", "leases", fmt.Sprint(f.leases))
 	}
 	checkValues(r, f.large, f.limits)
+}
+
+// checkTokens reports many simple tokens. All members store the same ones, so there is one finding at most.
+func (f *facts) checkTokens(r *findingList, members []*endpointState) {
+	most := 0
+	for _, m := range members {
+		most = max(most, int(m.metrics.value("holdfast_simple_tokens")))
+	}
+	if most > f.limits.Tokens {
+		r.add("many-tokens", "tokens", fmt.Sprint(most))
+	}
 }
 
 func checkValues(r *findingList, large []largeValue, limits Limits) {

@@ -63,6 +63,10 @@ var clusterConditions = []Condition{
 		"Keep large values elsewhere and store a reference, or split them; values are best kept below {limit}."},
 	{"many-leases", Warning, "There are {leases} leases.",
 		"Let clients share a lease for keys that expire together, and revoke their leases when they exit. The TTL of abandoned leases may be too long."},
+	{"many-tokens", Warning, "The cluster stores {tokens} simple tokens; a client probably logs in for every call.",
+		"Find the caller of Authenticate with \"holdfast top\", and let it keep its token, " +
+			"or lower --auth-token-ttl. " +
+			"\"holdfast user passwd\" deletes all tokens of a user, also if the password stays the same."},
 }
 
 var memberConditions = []Condition{

@@ -20,6 +20,7 @@ type Limits struct {
 	Revisions      int64         // size of the history without automatic compaction
 	HistoryShare   float64       // without automatic compaction, the share of the history in the room that it can grow into
 	Leases         int
+	Tokens         int // simple tokens of all users; it is below the limit for one user
 	SlowWatchers   int
 	ValueBytes     int   // size of a single value
 	ScanBytes      int64 // how much of a running cluster's data is read to find large values
@@ -37,7 +38,7 @@ func DefaultLimits() Limits {
 		LeaderChanges:  5, LeaderPeriod: 20 * time.Minute,
 		QuotaShare: 0.8, HistoryShare: 0.25, FreeBytes: 1 << 30,
 		Certificate: 30 * 24 * time.Hour,
-		Revisions:   1_000_000, Leases: 100_000, SlowWatchers: 100,
+		Revisions:   1_000_000, Leases: 100_000, Tokens: 50_000, SlowWatchers: 100,
 		ValueBytes: 512 << 10, ScanBytes: 32 << 20,
 		Pending: 1000, Observations: 100,
 	}

@@ -150,6 +150,27 @@ func TestUpgradeUnfinished(t *testing.T) {
 	}
 }
 
+// Many tokens are one finding, however many members report them. etcd and older releases lack the metric.
+func TestManyTokens(t *testing.T) {
+	t.Parallel()
+	check := func(metrics ...string) []Finding {
+		var members []*endpointState
+		for _, text := range metrics {
+			members = append(members, &endpointState{metrics: parseMetrics(text)})
+		}
+		r := &findingList{}
+		(&facts{limits: DefaultLimits()}).checkTokens(r, members)
+		return r.sorted()
+	}
+	absent(t, check("", "holdfast_simple_tokens 50000\n"), "many-tokens")
+	found := check("holdfast_simple_tokens 1.2e+06\n", "", "holdfast_simple_tokens 60000\n")
+	expect(t, found, "many-tokens",
+		"The cluster stores 1200000 simple tokens; a client probably logs in for every call.")
+	if len(found) != 1 {
+		t.Errorf("the findings are %v", found)
+	}
+}
+
 // Findings about events depend on the recent ones, however long the member has run.
 func TestEventsAreJudgedByWindow(t *testing.T) {
 	t.Parallel()
