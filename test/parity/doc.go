@@ -21,4 +21,6 @@
 // Generators produce the operations of a run. There is one for each service, with a list of its
 // errors. The comparison does not depend on particular messages. TestParity describes how to start
 // a run and how to repeat it.
+//
+// TestTokens is no such run. It compares the outcome of every method for tokens of each kind and age.
 package parity

@@ -51,7 +51,7 @@ func (e *Etcd) start() error {
 	// and the others make restarts fast.
 	c.UnsafeNoFsync = true
 	c.TickMs, c.ElectionMs = tickMilliseconds, electionMilliseconds
-	c.BcryptCost, c.AuthTokenTTL = bcryptCost, tokenSeconds
+	c.BcryptCost, c.AuthToken, c.AuthTokenTTL = bcryptCost, e.settings.authToken(), uint(e.settings.tokenTTL())
 	c.GRPCAdditionalServerOptions = []grpc.ServerOption{grpc.StaticStreamWindowSize(windowBytes), grpc.StaticConnWindowSize(windowBytes)}
 	c.LogLevel = "error"
 	c.LogOutputs = []string{filepath.Join(e.dir, "..", filepath.Base(e.dir)+".log")}

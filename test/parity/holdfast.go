@@ -26,7 +26,8 @@ func holdfastServer(binary string, settings Settings) launch.Server {
 	return launch.Holdfast(binary,
 		"--heartbeat-interval", strconv.Itoa(tickMilliseconds),
 		"--election-timeout", strconv.Itoa(electionMilliseconds),
-		"--bcrypt-cost", strconv.Itoa(bcryptCost), "--auth-token-ttl", strconv.Itoa(tokenSeconds),
+		"--bcrypt-cost", strconv.Itoa(bcryptCost),
+		"--auth-token", settings.authToken(), "--auth-token-ttl", strconv.Itoa(settings.tokenTTL()),
 		"--quota-backend-bytes", strconv.FormatInt(settings.QuotaBytes, 10))
 }
 

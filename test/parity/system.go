@@ -1,6 +1,7 @@
 package parity
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -38,8 +39,13 @@ func (r Restart) String() string { return [...]string{"clean restart", "kill -9 
 
 // Settings are the flags that both servers get.
 type Settings struct {
-	QuotaBytes int64 // --quota-backend-bytes
+	QuotaBytes   int64  // --quota-backend-bytes
+	AuthToken    string // --auth-token; empty means simple
+	TokenSeconds int    // --auth-token-ttl; 0 means tokenSeconds
 }
+
+func (s Settings) authToken() string { return cmp.Or(s.AuthToken, "simple") }
+func (s Settings) tokenTTL() int     { return cmp.Or(s.TokenSeconds, tokenSeconds) }
 
 // DefaultSettings are the settings of all runs that do not test a limit.
 var DefaultSettings = Settings{QuotaBytes: 2 << 30}
