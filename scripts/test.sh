@@ -70,7 +70,8 @@ stage_parity() {
 }
 
 stage_processes() {
-	need etcd-server etcd-client python3-etcd3 curl git iproute2 nftables openssl nginx-light haproxy caddy
+	need etcd-server etcd-client python3-etcd3 curl git iproute2 nftables openssl nginx-light haproxy caddy \
+		python3-etcd3gw python3-etcd patroni
 	scripts/clients.sh || [ -z "${CI:-}" ]
 	local package found=() code=0
 	# Only the packages that have such a test are linked.

@@ -34,18 +34,23 @@ func (c *Control) Identify(ctx context.Context) (Caller, error) {
 }
 
 // identifyAmong finds the user of a call in the given snapshot of users: by a console login in the context, else by its
-// token, else by its certificate. With none of these, or with authentication disabled, the caller has no name.
+// token, else by its certificate. With none of these, or with authentication disabled, the caller has no name. In a
+// call with a permit, a token that was accepted once stands for its user from then on.
 func (c *Control) identifyAmong(ctx context.Context, users *auth.Snapshot) (Caller, error) {
 	if !users.Enabled() {
 		return Caller{Users: users}, nil
 	}
 	if l, ok := ctx.Value(loginKey{}).(Login); ok {
-		if !l.valid(users) {
-			return Caller{}, auth.ErrInvalidToken
-		}
-		return Caller{auth.Identity{Name: l.User, Revision: users.Revision()}, users, true}, nil
+		return l.among(users)
 	}
 	if token, ok := tokenOf(ctx); ok {
+		if l := loginOfPermit(ctx); l != nil {
+			if c.o.Tokens.simple {
+				// The client may use the token for other calls too, so the renewals of a stream keep it alive.
+				c.simpleIdentity(tokenID(token), users)
+			}
+			return l.among(users)
+		}
 		id, known := c.tokenIdentity(token, users)
 		if !known {
 			return Caller{}, auth.ErrInvalidToken
@@ -63,6 +68,9 @@ func (c *Control) identifyAmong(ctx context.Context, users *auth.Snapshot) (Call
 func (c *Control) UserOf(ctx context.Context) string {
 	if !c.node.Auth().Snapshot().Enabled() {
 		return ""
+	}
+	if l := loginOfPermit(ctx); l != nil {
+		return l.User
 	}
 	if token, ok := tokenOf(ctx); ok && c.o.Tokens.jwt == nil {
 		if known := c.node.Auth().Token(tokenID(token)); known != nil {
@@ -146,10 +154,7 @@ func AuthoriseAsApplied[R Proposable | ReadRequest](ctx context.Context, c *Cont
 		}
 	}
 	// A long call remembers what it was allowed, so that it ends if the caller loses that right.
-	if p := permitOf(ctx); p != nil {
-		kept := *request // a copy, so that the requests of other calls can stay on the stack
-		p.Record(who, &kept)
-	}
+	recordRequest(permitOf(ctx), who, request)
 	return who, nil
 }
 

@@ -47,6 +47,14 @@ func (l Login) valid(users *auth.Snapshot) bool {
 	return u != nil && u.Since <= l.authRevision
 }
 
+// among returns the login's user as a caller, unless the user was deleted or has another password.
+func (l Login) among(users *auth.Snapshot) (Caller, error) {
+	if !l.valid(users) {
+		return Caller{}, auth.ErrInvalidToken
+	}
+	return Caller{auth.Identity{Name: l.User, Revision: users.Revision()}, users, true}, nil
+}
+
 // Valid reports whether calls can still be made with a login.
 func (c *Control) Valid(l Login) bool { return l.valid(c.node.Auth().Snapshot()) }
 

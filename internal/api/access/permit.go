@@ -2,9 +2,11 @@ package access
 
 import (
 	"context"
+	"iter"
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"holdfast/internal/api/rpcerror"
@@ -12,25 +14,34 @@ import (
 	"holdfast/internal/state/command"
 )
 
-// A Permit ends a long call when its caller loses a right that the call has used. Every streaming call has one, except
-// those of stream handlers, and so has every unary call that waits for other clients. Handlers need not know of it:
-// CheckPolicy, Authorise and ReadableSpans record in the permit of the context what they have allowed.
+// A Permit ties a call that lasts to its user. Every streaming call has one, and so has every unary call that waits for
+// other clients. Handlers need not know of it, because this package finds it in the context of the call:
 //
-// A permit depends on the user, the password and the permissions. It does not depend on the token,
-// which may expire during the call.
+//   - A token identifies the user once. The call then depends on the user and the password, so the token may expire.
+//   - CheckPolicy, Authorise and ReadableSpans record what they have allowed. The permit is lost when the user is
+//     deleted, gets a new password, or loses one of those rights.
+//
+// Only JudgeByKey changes that rule.
 type Permit struct {
 	c      *Control
 	ctx    context.Context
 	cancel context.CancelCauseFunc
+	byKey  bool // see JudgeByKey
+
+	login  atomic.Pointer[Login]         // nil until a password has identified the caller; it is set once
+	intact atomic.Pointer[auth.Snapshot] // users and roles that are known to allow all that was recorded
+
+	recordedFor atomic.Pointer[auth.Snapshot] // with byKey: the users and roles of the last request
 
 	mu struct {
 		sync.Mutex
 		used     bool           // something has been allowed
-		login    *Login         // nil unless a password identified the caller
+		known    bool           // the caller has been identified as an existing user
 		admin    bool           // the root role was required
 		reads    command.Spans  // the keys that were allowed to be read
 		requests []any          // the other requests that were allowed
-		checked  *auth.Snapshot // the users and roles that still allow all of it
+		checked  *auth.Snapshot // the users and roles that Check has seen last
+		readable command.Spans  // with byKey: the keys that checked allows to read
 		lost     error
 	}
 }
@@ -44,10 +55,25 @@ func permitOf(ctx context.Context) *Permit {
 	return p
 }
 
+// loginOfPermit returns the login to which the permit of a call is tied, or nil.
+func loginOfPermit(ctx context.Context) *Login {
+	if p := permitOf(ctx); p != nil {
+		return p.login.Load()
+	}
+	return nil
+}
+
 // NewPermit returns a permit for the call of ctx. The caller must close it.
 func (c *Control) NewPermit(ctx context.Context) *Permit {
 	p := &Permit{c: c}
-	p.ctx, p.cancel = context.WithCancelCause(context.WithValue(ctx, permitKey{}, p))
+	// In this order package context sees the AfterFunc method of a call's context, and starts no goroutine for it.
+	ctx, p.cancel = context.WithCancelCause(ctx)
+	p.ctx = context.WithValue(ctx, permitKey{}, p)
+	if users := c.node.Auth().Snapshot(); users.Enabled() {
+		// The token may expire before the call's first request. A refusal is left to that request, because this member
+		// may not know the token yet. No other goroutine has p, so mu is not needed.
+		_, _ = p.identify(users)
+	}
 	c.permits.add(p)
 	return p
 }
@@ -66,19 +92,11 @@ func (c *Control) PermitReading(ctx context.Context, key, end []byte) (*Permit, 
 // Context returns a context that ends with the call, and when the permit is lost.
 func (p *Permit) Context() context.Context { return p.ctx }
 
-// WithoutToken returns a context for further requests of the call, which stay valid when its token expires.
-func WithoutToken(ctx context.Context) context.Context {
-	p := permitOf(ctx)
-	if p == nil {
-		return ctx
-	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.mu.login == nil {
-		return ctx
-	}
-	return p.mu.login.Context(ctx)
-}
+// JudgeByKey is for a call that waits for changes of keys. Such a call survives the loss of a right to read until it
+// has a key to send that its caller may not read. So a right that is revoked and granted again disturbs no quiet call.
+// It must be called before the first request. The handler must authorise one request at a time, and pass all keys that
+// it sends to CheckKeys unless the permit is Intact.
+func (p *Permit) JudgeByKey() { p.byKey = true }
 
 // Close ends the permit and its context.
 func (p *Permit) Close() {
@@ -86,20 +104,68 @@ func (p *Permit) Close() {
 	p.cancel(nil)
 }
 
+// Intact reports whether the caller certainly has all rights that the call has used, so that Check and CheckKeys would
+// succeed. It takes no lock.
+func (p *Permit) Intact() bool { return p.intact.Load() == p.c.node.Auth().Snapshot() }
+
 // Check returns a gRPC status, and cancels the call, if its caller has lost a right that the call has used. Data read
 // before a successful Check may be sent, because changes of users and roles are published before keys that are written
 // after them.
 func (p *Permit) Check() error {
+	if p.Intact() {
+		return nil
+	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	users := p.c.node.Auth().Snapshot()
-	if p.mu.lost == nil && p.mu.used && p.mu.checked != users {
-		p.mu.checked = users
-		if err := p.allowedBy(users); err != nil {
-			p.mu.lost = rpcerror.Status(err)
-			p.cancel(p.mu.lost)
+	return p.check()
+}
+
+// CheckKeys is Check for a permit that judges by key. It also fails if the caller may not read one of keys.
+func (p *Permit) CheckKeys(keys iter.Seq[[]byte]) error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if err := p.check(); err != nil {
+		return err
+	}
+	for key := range keys {
+		if !p.mu.readable.Cover(command.Interval{Shape: command.Point, Start: key}) {
+			return p.lose(auth.ErrPermissionDenied)
 		}
 	}
+	return nil
+}
+
+// check is Check for a caller that holds mu.
+func (p *Permit) check() error {
+	users := p.c.node.Auth().Snapshot()
+	if p.mu.lost != nil || !p.mu.used || p.mu.checked == users {
+		return p.mu.lost
+	}
+	p.mu.checked, p.mu.readable = users, nil
+	id, err := p.identify(users)
+	if err != nil && p.byKey && !p.mu.known {
+		// The call began without authentication. It has no user who could be deleted, and may read no key.
+		return nil
+	}
+	if err != nil {
+		return p.lose(err)
+	}
+	if p.byKey {
+		p.mu.readable, _ = users.Readable(id) // identify has accepted id
+	}
+	if err := p.allowedBy(users, id); err == nil {
+		p.intact.Store(users)
+	} else if !p.byKey {
+		return p.lose(err)
+	}
+	return nil
+}
+
+// lose ends the call because of a denial, and returns its gRPC status. The caller holds mu.
+func (p *Permit) lose(denial error) error {
+	p.mu.lost = rpcerror.Status(denial)
+	p.intact.Store(nil)
+	p.cancel(p.mu.lost)
 	return p.mu.lost
 }
 
@@ -114,30 +180,42 @@ func (p *Permit) Explain(err error) error {
 	return err
 }
 
-// allowedBy returns an error unless users still allow everything that the call has been allowed so far. A caller who
-// gave a password is checked by name, since the token may expire during the call. The caller holds mu.
-func (p *Permit) allowedBy(users *auth.Snapshot) error {
+// identify returns the caller's identity among users, or an error unless that is an existing user. It does not count as
+// a use of a token that has identified the caller before. The caller holds mu.
+func (p *Permit) identify(users *auth.Snapshot) (auth.Identity, error) {
 	if !users.Enabled() {
-		return nil
+		return auth.Identity{}, nil
 	}
-	id := auth.Identity{Revision: users.Revision()}
-	if l := p.mu.login; l != nil {
-		if !l.valid(users) {
-			return auth.ErrInvalidToken
-		}
-		id.Name = l.User
-	} else {
-		who, err := p.c.identifyAmong(p.ctx, users)
-		if err != nil {
-			return err
-		}
-		id = who.ID
+	if l := p.login.Load(); l != nil {
+		who, err := l.among(users)
+		return who.ID, err
 	}
+	who, err := p.c.identifyAmong(p.ctx, users)
+	if err == nil {
+		err = users.AllowAnyUser(who.ID)
+	}
+	if err == nil {
+		_, err = users.Readable(who.ID) // it refuses a JWT that is outdated for keys
+	}
+	if err == nil {
+		p.bind(who)
+	}
+	return who.ID, err
+}
+
+// bind ties the call to a caller whom the users have accepted. The caller holds mu.
+func (p *Permit) bind(who Caller) {
+	p.mu.known = p.mu.known || who.Users.Enabled()
+	if who.password && p.login.Load() == nil {
+		p.login.Store(&Login{who.ID.Name, who.Users.Revision()})
+	}
+}
+
+// allowedBy returns an error unless users allow id everything that the call has been allowed so far. The caller holds
+// mu.
+func (p *Permit) allowedBy(users *auth.Snapshot, id auth.Identity) error {
 	if p.mu.admin {
 		return users.AllowAdmin(id)
-	}
-	if err := users.AllowAnyUser(id); err != nil {
-		return err
 	}
 	for _, span := range p.mu.reads {
 		end := []byte(span.End)
@@ -163,9 +241,7 @@ func (p *Permit) Record(who Caller, allowed any) {
 		return
 	}
 	p.mu.Lock()
-	if p.mu.login == nil && who.password {
-		p.mu.login = &Login{who.ID.Name, who.Users.Revision()}
-	}
+	p.bind(who)
 	switch a := allowed.(type) {
 	case Policy:
 		p.mu.admin = p.mu.admin || a == Admin
@@ -175,16 +251,34 @@ func (p *Permit) Record(who Caller, allowed any) {
 		p.mu.reads = p.mu.reads.Add(a.Interval).Normalize()
 	case *auth.Read:
 		p.mu.reads = p.mu.reads.Add(a.Interval).Normalize()
+	case *command.LeaseRenew:
+		// A stream has renewals without end, and each is authorised by the keys that its lease has then.
 	default:
 		p.mu.requests = append(p.mu.requests, a)
 	}
-	if !p.mu.used {
-		p.mu.used, p.mu.checked = true, who.Users
-	} else if p.mu.checked != who.Users {
-		p.mu.checked = nil // allowed by different snapshots of the users, so Check must verify all again
+	if !p.mu.used && !p.byKey {
+		p.mu.checked = who.Users
+		p.intact.Store(who.Users)
+	} else if p.mu.checked != who.Users || p.byKey {
+		p.mu.checked = nil // Check must verify all rights with one snapshot of the users
+		p.intact.Store(nil)
 	}
+	p.mu.used = true
 	p.mu.Unlock()
 	_ = p.Check() // users may have changed since who was identified; a loss ends the context
+}
+
+// recordRequest is Record for an authorised request. It does nothing on a nil permit.
+func recordRequest[R any](p *Permit, who Caller, request *R) {
+	switch {
+	case p == nil:
+	case !p.byKey:
+		p.Record(who, new(*request)) // a copy, so that the requests of other calls can stay on the stack
+	case p.recordedFor.Swap(who.Users) != who.Users:
+		// A stream may have a million watchers. All that the caller may read stands for them, so it is recorded once.
+		readable, _ := who.Users.Readable(who.ID) // the request was allowed, so who is a user
+		p.Record(who, readable)
+	}
 }
 
 // permitInterval is how often permits are checked while their calls send nothing.

@@ -88,8 +88,8 @@ func (c *Console) showChanges(w http.ResponseWriter, r *http.Request, n *session
 var errBehind = errors.New("the page is too far behind its feed")
 
 // sendChanges streams the changes of keys with prefix after a revision to one browser page, from a watch that the
-// session's pages share. It returns nil after the last message. A watch goes on when permissions change, so the page
-// also holds a permit, whose context ends when its user loses the right to read.
+// session's pages share. It returns nil after the last message. A quiet watch survives a revocation, and its recent
+// messages are kept. So the page also holds a permit, whose context ends when its user loses the right to read.
 func (c *Console) sendChanges(ctx context.Context, conn *websocket.Conn, sess *session, prefix []byte, after int64) error {
 	key, end := prefixRange(prefix)
 	permit, err := c.config.Server.Access.PermitReading(ctx, key, end)

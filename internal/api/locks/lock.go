@@ -16,7 +16,6 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protowire"
 
-	"holdfast/internal/api/access"
 	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/state/command"
 )
@@ -89,7 +88,6 @@ func (o internalClient) contend(prefix string, putIfExists *pb.PutRequest, lease
 			// would be wrong: the lease may have won with it at another member meanwhile.
 			return c, err
 		}
-		o.ctx = access.WithoutToken(o.ctx)
 		if c.won == 0 {
 			c.won, err = o.awaitOwnership(prefix, c, lostText)
 		}
@@ -147,10 +145,13 @@ const (
 // abandon deletes the key of a failed Lock or Campaign, unless the key was written since. If the member is unavailable
 // or busy, it keeps trying in the background, because the key would block the lock while its lease lives. end lets the
 // lease's next attempt begin; abandon returns it, or a no-op if the background retry will call it.
+//
+// The deletion has the member's rights, because the call may have failed for the loss of its caller's. That grants the
+// caller nothing: the guard admits only the version of the key that this call was permitted to write.
 func (o internalClient) abandon(c lockAttempt, end func()) func() {
 	// tryDelete returns false if it should be tried again.
 	tryDelete := func() bool {
-		_, err := o.txn(&pb.TxnRequest{
+		err := o.s.TxnAsMember(o.ctx, &pb.TxnRequest{
 			Compare: []*pb.Compare{notWrittenAfter(c.key, c.written)},
 			Success: []*pb.RequestOp{deleteOp(c.key)},
 		})

@@ -51,7 +51,10 @@ type Node interface {
 type Service struct {
 	Node Node
 	// Call calls a method of the KV or the Lease service for the caller of ctx.
-	Call      func(ctx context.Context, method string, request, response proto.Message) error
+	Call func(ctx context.Context, method string, request, response proto.Message) error
+	// TxnAsMember executes a transaction without checking any permission. Only abandon may use it.
+	TxnAsMember func(ctx context.Context, t *pb.TxnRequest) error
+
 	TurnsAway func() bool     // reports whether the member is unhealthy and turns clients away
 	Stopping  <-chan struct{} // closed when calls that wait have to end
 

@@ -10,6 +10,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
+	"holdfast/internal/api/access"
 	"holdfast/internal/api/grpcserver"
 	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/cluster/health"
@@ -25,7 +26,6 @@ import (
 // streamConn is a streaming call as its stream handler sees it. Package grpcserver implements it,
 // and so does streamAdapter, over a grpc.ServerStream.
 type streamConn interface {
-	Context() context.Context
 	Send(head []byte, parts ...[]byte)
 	Ready()
 	GrantCredit()
@@ -37,6 +37,8 @@ type eventStream struct {
 	s             *Server
 	m             *method
 	call          streamConn
+	permit        *access.Permit
+	ctx           context.Context // that of the permit
 	backlog       backlog
 	start         time.Time
 	requireLeader bool   // the client requires a leader
@@ -56,15 +58,19 @@ type eventStream struct {
 
 // openEventStream begins a watch or keep-alive stream. It makes the checks common to all calls (admit), takes one of
 // the limited stream slots, and returns the handler that m.open creates. A refused call is finished at once.
-// refusal is the result of refuseIfUnhealthy.
-func (s *Server) openEventStream(m *method, call streamConn, refusal error) grpcserver.StreamHandler {
-	ctx := call.Context()
-	stream := &eventStream{s: s, m: m, call: call, start: time.Now(), requireLeader: wantsLeader(ctx)}
+// refusal is the result of refuseIfUnhealthy. The call runs under a permit, like every other stream.
+func (s *Server) openEventStream(
+	ctx context.Context, m *method, call streamConn, refusal error,
+) grpcserver.StreamHandler {
+	defer s.recoverPanic(m.full)
+	permit := s.Access.NewPermit(ctx)
+	ctx = permit.Context()
+	stream := &eventStream{s: s, m: m, call: call, permit: permit, ctx: ctx, start: time.Now(),
+		requireLeader: wantsLeader(ctx)}
 	if s.turnsAway() {
 		stream.stay = s.refused.streamStay(ctx)
 	}
-	defer stream.s.recoverPanic(stream.m.full)
-	stream.user = s.Access.UserOf(ctx) // now, because a watch outlives its token
+	stream.user = s.Access.UserOf(ctx)
 	m.counts.started.Add(1)
 	err := refusal
 	if err == nil {
@@ -85,7 +91,7 @@ func (s *Server) openEventStream(m *method, call streamConn, refusal error) grpc
 	if stream.stay > 0 {
 		time.AfterFunc(admittedStay, func() { s.monitor.moveIfDue(stream) })
 	}
-	context.AfterFunc(ctx, func() { stream.finish(rpcerror.Status(ctx.Err())) })
+	context.AfterFunc(ctx, func() { stream.finish(permit.Explain(rpcerror.Status(ctx.Err()))) })
 	return handler
 }
 
@@ -103,8 +109,13 @@ func (a *eventStream) received(request []byte) {
 	a.s.codec.received.Add(uint64(len(request)))
 }
 
-// send sends a message: head followed by parts. The caller may reuse head afterwards, but not parts.
+// send sends a message: head followed by parts. The caller may reuse head afterwards, but not parts. If the permit is
+// lost, it ends the stream instead. The loss is final, so no later message is sent either.
 func (a *eventStream) send(head []byte, parts ...[]byte) {
+	if err := a.permit.Check(); err != nil {
+		a.finish(err)
+		return
+	}
 	n := len(head)
 	for _, p := range parts {
 		n += len(p)
@@ -133,7 +144,11 @@ func (stream *eventStream) finish(err error) {
 	if stream.releaseSlot != nil {
 		stream.releaseSlot()
 	}
-	stream.s.endCall(stream.call.Context(), stream.m, stream.start, err, nil, nil)
+	stream.s.endCall(stream.ctx, stream.m, stream.start, err, nil, nil)
+	stream.permit.Close()
+	if stream.watches != nil && rpcerror.IsDenial(err) {
+		err = errWatchAccess // the metrics and the audit have the denial
+	}
 	stream.call.Finish(err)
 }
 

@@ -29,7 +29,7 @@ type keepAliveCall struct {
 
 // openKeepAlive returns the stream handler of a call of Lease.LeaseKeepAlive.
 func (s *Server) openKeepAlive(a *eventStream) (grpcserver.StreamHandler, error) {
-	ctx := a.call.Context()
+	ctx := a.ctx
 	a.move = func() { a.finish(errStreamMoves) }
 	return &keepAliveCall{eventStream: a, renewals: s.Renewer.NewStream(ctx, isSession(ctx), a.call.Ready)}, nil
 }
@@ -66,7 +66,7 @@ func (k *keepAliveCall) serve(request []byte, mayWait bool) error {
 		return rpcerror.Malformed(err)
 	}
 	if k.s.node.Auth().Snapshot().Enabled() {
-		err = k.s.Access.AuthoriseRenewal(k.call.Context(), access.AsApplied, id)
+		err = k.s.Access.AuthoriseRenewal(k.ctx, access.AsApplied, id)
 		if err == nil {
 			k.keepTokenAlive(id)
 		}
@@ -84,7 +84,7 @@ func (k *keepAliveCall) serve(request []byte, mayWait bool) error {
 // confirmDenial authorises a renewal that this member's users and tokens deny, because they may be out of date. A
 // healthy member catches up first. An unhealthy one cannot, so it asks the leader, or sends the client elsewhere.
 func (k *keepAliveCall) confirmDenial(id ident.LeaseID) error {
-	ctx := k.call.Context()
+	ctx := k.ctx
 	for {
 		state, changed := k.s.Verdict()
 		if state.LeftBehind() && k.s.leaderAllowsRenewal(ctx, id) {
@@ -126,7 +126,7 @@ func (k *keepAliveCall) keepTokenAlive(id ident.LeaseID) {
 		return
 	}
 	k.tokenShown = time.Now()
-	go k.s.leaderAllowsRenewal(k.call.Context(), id) // the leader logs the use; the renewal is already authorised
+	go k.s.leaderAllowsRenewal(k.ctx, id) // the leader logs the use; the renewal is already authorised
 }
 
 // mayRenewRequest is the request of node.CallMayRenew, in JSON.

@@ -3,16 +3,20 @@ package server
 import (
 	"context"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
 	"holdfast/internal/api/access"
 	"holdfast/internal/api/locks"
+	"holdfast/internal/state/command"
 )
 
 // registerLocks adds the services Lock and Election to s.
 func registerLocks(s *Server) {
-	l := &locks.Service{Node: s.node, Call: s.callOwn, TurnsAway: s.turnsAway, Stopping: s.stopping}
+	l := &locks.Service{Node: s.node, Call: s.callOwn, TxnAsMember: s.txnAsMember,
+		TurnsAway: s.turnsAway, Stopping: s.stopping}
 	withHeader := func(h func(context.Context, []byte) (*locks.Response, error)) rawHandler {
 		return func(ctx context.Context, request []byte) (*answer, error) {
 			r, err := h(ctx, request)
@@ -69,4 +73,22 @@ func (s *Server) callOwn(ctx context.Context, method string, request, response p
 		defer a.release()
 	}
 	return proto.Unmarshal(append(a.head[:len(a.head):len(a.head)], a.body...), response)
+}
+
+// txnAsMember proposes a transaction with the member's rights, so no permission is checked. The audit names the caller
+// of ctx.
+func (s *Server) txnAsMember(ctx context.Context, t *pb.TxnRequest) error {
+	payload, err := proto.Marshal(t)
+	if err != nil {
+		return err
+	}
+	_, err = s.proposeBuilt(ctx, func() (command.Command, error) {
+		if s.refusesData() { // the node lets a member's commands pass, but t has revisions from a state that is wrong
+			return command.Command{}, rpctypes.ErrGRPCCorrupt
+		}
+		caller := s.Access.CallerOf(ctx, s.Access.UserOf(ctx))
+		c := command.Command{Kind: command.KindTxn, Caller: caller, AuthRevision: command.ByMember, Payload: payload}
+		return c, s.checkAuditable(c.Kind)
+	})
+	return err
 }

@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"errors"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -10,10 +11,9 @@ import (
 	"go.etcd.io/etcd/api/v3/authpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"holdfast/internal/api/access"
+	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/testkit/memnet"
 )
@@ -28,9 +28,13 @@ func (slowBackups) Backup(ctx context.Context, _ *node.BackupPoint, _ bool) (*no
 
 // withoutPermit are the streams that do not end with their caller's rights, with the reasons.
 var withoutPermit = map[string]string{
-	"/etcdserverpb.Watch/Watch":          "open watches go on, as in etcd: TestWatchOutlivesRights",
-	"/etcdserverpb.Lease/LeaseKeepAlive": "each request is authorised, and nothing else is sent",
-	"/grpc.health.v1.Health/Watch":       "it is public",
+	"/grpc.health.v1.Health/Watch": "it is public",
+}
+
+// outlivesRevocation are the streams that a revocation alone does not end, with the reasons.
+var outlivesRevocation = map[string]string{
+	"/etcdserverpb.Watch/Watch":          "it ends before an event: TestWatchEndsBeforeForbiddenEvent",
+	"/etcdserverpb.Lease/LeaseKeepAlive": "each renewal is authorised, and nothing else is sent",
 }
 
 // losses are the ways in which alice loses what she has by a role.
@@ -67,6 +71,9 @@ func TestAccessEnds(t *testing.T) {
 		for name, lose := range losses {
 			if m.Policy == access.Admin && name == "permission revoked" {
 				continue // the root role has no single permissions
+			}
+			if outlivesRevocation[m.full] != "" && strings.HasSuffix(name, "revoked") {
+				continue
 			}
 			if testing.Short() && name != "user deleted" {
 				continue // every loss ends a call through the same goroutines
@@ -114,12 +121,17 @@ func accessEnds(t *testing.T, m *method, lose func(*world, string) error) {
 	w.allowed("the loss", lose(w, role))
 	select {
 	case err := <-ended:
-		// A handler that authorises again by itself may be first, and finds that the token has expired.
-		if code := status.Code(err); code != codes.PermissionDenied && code != codes.Unauthenticated && !strings.Contains(err.Error(), "invalid auth token") {
+		if m.callKind() == watchStream && !errors.Is(err, errWatchAccess) ||
+			m.callKind() != watchStream && !rpcerror.IsDenial(err) {
 			t.Errorf("the call ends with %v", err)
 		}
 	case <-time.After(time.Second):
 		t.Error("the call goes on")
+	}
+	synctest.Wait()
+	everything := &pb.RangeRequest{Key: []byte("a/"), RangeEnd: []byte("a0")}
+	if r, err := w.kv.Range(w.as("root"), everything); err != nil || len(r.Kvs) != 1 {
+		t.Errorf("the call has left its key behind, or deleted the holder's: %v, %v", r.GetKvs(), err)
 	}
 }
 
@@ -135,6 +147,10 @@ func callWithoutReading(ctx context.Context, s *Server, m *method) error {
 	}
 	if err := stream.SendMsg(requests[m.full]); err != nil {
 		return err
+	}
+	if m.open != nil {
+		// A stream handler notices its end only between two messages, so its first response is taken.
+		_ = stream.RecvMsg(&pb.StatusRequest{})
 	}
 	<-stream.(*clientEnd).ended
 	return stream.(*clientEnd).err
@@ -160,24 +176,77 @@ func TestNothingIsSentAfterTheLoss(t *testing.T) {
 	w.denied("the next value", stream.RecvMsg(&pb.StatusRequest{}), "permission denied")
 }
 
-// An open watch goes on, as in etcd.
-func TestWatchOutlivesRights(t *testing.T) {
-	for name, lose := range losses {
-		w := newWorld(t, Options{}, permission(authpb.Permission_READ, "a", "b"))
-		stream, err := pb.NewWatchClient(w.conn).Watch(w.as("alice"))
-		if err != nil {
-			t.Fatal(err)
-		}
-		w.allowed("request", stream.SendMsg(requests[pb.Watch_Watch_FullMethodName]))
-		_, err = stream.Recv()
-		w.allowed("creation", err)
-		w.allowed(name, lose(w, "r"))
-		_, err = w.kv.Put(w.as("root"), &pb.PutRequest{Key: []byte("a")})
-		w.allowed("put", err)
-		if r, err := stream.Recv(); err != nil || len(r.Events) != 1 {
-			t.Errorf("%s: the watch gets %v, %v", name, r, err)
-		}
+// expireTokens lets all tokens expire, and gives root a new one.
+func (w *world) expireTokens() {
+	w.t.Helper()
+	w.node.pass(uint64(time.Hour))
+	w.login("root", "root")
+	_, err := w.kv.Range(w.as("alice"), &pb.RangeRequest{Key: []byte("a")})
+	w.denied("a call with the old token", err, "invalid auth token")
+}
+
+// put writes keys as root, in one revision.
+func (w *world) put(keys ...string) {
+	w.t.Helper()
+	var txn pb.TxnRequest
+	for _, key := range keys {
+		txn.Success = append(txn.Success, putOf(&pb.PutRequest{Key: []byte(key), Value: []byte("value of " + key)}))
 	}
+	_, err := w.kv.Txn(w.as("root"), &txn)
+	w.allowed("put", err)
+}
+
+// An observer follows a failover after its token has expired.
+func TestObserverOutlivesToken(t *testing.T) {
+	w := newWorld(t, Options{}, permission(authpb.Permission_READ, "a", "b"))
+	w.put("a/1")
+	w.put("a/2")
+	const observe = "/v3electionpb.Election/Observe"
+	stream, err := w.conn.NewStream(w.as("alice"), &grpc.StreamDesc{ServerStreams: true}, observe)
+	if err != nil {
+		t.Fatal(err)
+	}
+	w.allowed("request", stream.SendMsg(requests[observe]))
+	var leader pb.PutResponse // its second field is a key and value too
+	w.allowed("the leader", stream.RecvMsg(&leader))
+	w.expireTokens()
+	_, err = w.kv.DeleteRange(w.as("root"), &pb.DeleteRangeRequest{Key: []byte("a/1")})
+	w.allowed("delete", err)
+	if err := stream.RecvMsg(&leader); err != nil || string(leader.PrevKv.GetKey()) != "a/2" {
+		t.Errorf("after the failover the observer gets %v, %v", leader.PrevKv, err)
+	}
+}
+
+// The requests of a stream work after its token has expired, even the first one. Until then they keep the token alive.
+func TestRequestsOutliveToken(t *testing.T) {
+	memnet.Virtual(t, func(t *testing.T) {
+		w := newWorld(t, Options{}, permission(authpb.Permission_READWRITE, "a", "b"))
+		renewals, err := pb.NewLeaseClient(w.conn).LeaseKeepAlive(w.as("alice"))
+		w.allowed("keep-alive stream", err)
+		watches, err := pb.NewWatchClient(w.conn).Watch(w.as("alice"))
+		w.allowed("watch stream", err)
+		renew := func() {
+			t.Helper()
+			w.allowed("request", renewals.Send(&pb.LeaseKeepAliveRequest{ID: 7}))
+			_, err := renewals.Recv()
+			w.allowed("renewal", err)
+		}
+		for range 10 {
+			renew()
+			w.node.pass(uint64(time.Minute))
+		}
+		_, err = w.kv.Range(w.as("alice"), &pb.RangeRequest{Key: []byte("a")})
+		w.allowed("the token after two of its TTLs", err)
+
+		w.expireTokens()
+		renew()
+		for key, allowed := range map[string]bool{"a": true, "c": false} {
+			w.allowed("request", watches.Send(createRequest(key, "")))
+			if r, err := watches.Recv(); err != nil || r.Canceled == allowed {
+				t.Errorf("the watch of %q gets %v, %v", key, r, err)
+			}
+		}
+	})
 }
 
 // A permit that was given without authentication is lost when authentication is enabled.

@@ -43,13 +43,21 @@ func propose[R access.Proposable](ctx context.Context, s *Server, k command.Kind
 // request. It proposes again if the command was refused because rights changed meanwhile, or because a failback to etcd
 // paused writes briefly (a hold). Errors are gRPC statuses.
 func proposeReply[R access.Proposable](ctx context.Context, s *Server, k command.Kind, request *R, payload []byte) (machine.Reply, error) {
+	return s.proposeBuilt(ctx, func() (command.Command, error) {
+		c, err := authorisedCommand(ctx, s, access.Current, k, request, payload)
+		c.Demand = demandOf(ctx, &command.Demand{Client: command.ClientIn(ctx)}, request)
+		return c, err
+	})
+}
+
+// proposeBuilt is proposeReply for the command that build returns. It calls build for each attempt.
+func (s *Server) proposeBuilt(ctx context.Context, build func() (command.Command, error)) (machine.Reply, error) {
 	var refused error
 	for range access.MaxAuthorisations {
-		c, err := authorisedCommand(ctx, s, access.Current, k, request, payload)
+		c, err := build()
 		if err != nil {
 			return machine.Reply{}, err
 		}
-		c.Demand = demandOf(ctx, &command.Demand{Client: command.ClientIn(ctx)}, request)
 		reply, err := s.node.Propose(ctx, c)
 		switch {
 		case errors.Is(reply.Err, machine.ErrAuthChanged):
@@ -57,7 +65,7 @@ func proposeReply[R access.Proposable](ctx context.Context, s *Server, k command
 		case errors.Is(reply.Err, machine.ErrFenced) && awaitHold(ctx, s.node):
 			refused = reply.Err // also without effect, and the writes are allowed again
 		default:
-			s.stats.SampleEffect(ctx, writeMethods[k], payload, &reply)
+			s.stats.SampleEffect(ctx, writeMethods[c.Kind], c.Payload, &reply)
 			return reply, rpcerror.Outcome(reply, err)
 		}
 	}

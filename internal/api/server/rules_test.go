@@ -6,6 +6,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -60,12 +61,17 @@ func TestRulesAreAsListed(t *testing.T) {
 // notices is an Audit that keeps the methods of refused requests.
 type notices struct {
 	noAudit
+	mu      sync.Mutex
 	methods []string
 }
 
 func (*notices) ChangelogEnabled() bool { return true }
 
-func (a *notices) Notice(n changelog.Notice) { a.methods = append(a.methods, n.Method) }
+func (a *notices) Notice(n changelog.Notice) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.methods = append(a.methods, n.Method)
+}
 
 // Browse and History register their own RPCs. A learner and a member in quarantine still refuse all but the listed
 // ones, and a denial is audited.

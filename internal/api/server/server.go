@@ -15,9 +15,8 @@
 //  5. Everything read from a socket has a limit: the size of a request and of its headers, and the
 //     streams of a connection and of all connections. Package listener limits the connections, and package
 //     requestmem the memory of all requests.
-//  6. A stream or a waiting call ends when its caller loses a right that it has used: see access.Permit. Only
-//     the watches of Watch.Watch go on, as in etcd. Each request of that stream and of LeaseKeepAlive
-//     is authorised by itself.
+//  6. A stream or a waiting call depends on its user, not on its token. It ends when its caller loses a right that
+//     it has used; a watch stream ends before the first event that its caller may not read. See access.Permit.
 //  7. An answer above largeBytes holds either its size of the budget or a view, and for a limited time.
 //  8. A call that may have been proposed never gets a refusal that invites a retry: see turnaway.go.
 //  9. A call that needs a majority is denied only by current users and roles: see access.Freshness.
@@ -231,7 +230,7 @@ func (s *Server) Register(r grpc.ServiceRegistrar) {
 				if s.turnsAway() {
 					return nil // a refusal waits, which only the ordinary handler may do
 				}
-				return s.openEventStream(m, call, nil)
+				return s.openEventStream(call.Context(), m, call, nil)
 			})
 		}
 	}

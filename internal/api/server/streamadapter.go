@@ -2,7 +2,6 @@ package server
 
 import (
 	"bytes"
-	"context"
 	"sync"
 
 	"google.golang.org/grpc"
@@ -36,7 +35,7 @@ const (
 func (s *Server) adaptStream(m *method) grpc.StreamHandler {
 	return func(_ any, stream grpc.ServerStream) error {
 		c := &streamAdapter{stream: stream, ready: make(chan struct{}, 1), more: make(chan struct{}, 1), done: make(chan struct{})}
-		handler := s.openEventStream(m, c, s.refuseIfUnhealthy(stream.Context(), m, nil))
+		handler := s.openEventStream(stream.Context(), m, c, s.refuseIfUnhealthy(stream.Context(), m, nil))
 		if handler == nil { // openEventStream has panicked, and the member stops
 			<-stream.Context().Done()
 			return rpcerror.Status(stream.Context().Err())
@@ -79,9 +78,6 @@ func (c *streamAdapter) read(handler grpcserver.StreamHandler) {
 		}
 	}
 }
-
-// Context returns the context of the call.
-func (c *streamAdapter) Context() context.Context { return c.stream.Context() }
 
 // Send sends head, which it copies, and parts as one message. It blocks until the client has room for the message.
 func (c *streamAdapter) Send(head []byte, parts ...[]byte) {

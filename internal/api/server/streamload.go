@@ -82,7 +82,7 @@ func (a *eventStream) loads(requests, bytes int64, seconds float64) (rows []*hol
 	}
 	parts := float32(len(some))
 	for _, keys := range some {
-		row := &holdfastpb.ClientLoad{Method: a.m.name, User: a.user, Address: callstats.HostOf(a.call.Context()),
+		row := &holdfastpb.ClientLoad{Method: a.m.name, User: a.user, Address: callstats.HostOf(a.ctx),
 			Calls: float32(requests) / parts, Bytes: float32(bytes) / parts,
 			WatchSeconds: float32(watches) * float32(seconds) / parts}
 		row.Key, row.Below = keyspace.NameOf(keys)

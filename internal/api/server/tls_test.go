@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"runtime"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -253,6 +254,9 @@ func TestPlainClientIsRejected(t *testing.T) {
 		t.Error("a plain gRPC client comes in")
 	}
 	lines := s.logged.FilterMessage("rejected connection on client endpoint")
+	for ctx := timeout(t); lines.Len() == 0 && ctx.Err() == nil; runtime.Gosched() { // the line follows the response
+		lines = s.logged.FilterMessage("rejected connection on client endpoint")
+	}
 	if lines.Len() == 0 || lines.All()[0].Level != zap.WarnLevel || lines.All()[0].ContextMap()["remote-addr"] == "" {
 		t.Errorf("logged: %v", lines.All())
 	}

@@ -244,7 +244,7 @@ func (o *streamMonitor) moveStreams() <-chan struct{} {
 // moveIfDue ends a stream if its treatment says so now.
 func (o *streamMonitor) moveIfDue(a *eventStream) {
 	state, _ := o.s.Verdict()
-	t, _ := o.s.treatmentOf(clientkind.Of(a.call.Context()), a.m.callKind(), state)
+	t, _ := o.s.treatmentOf(clientkind.Of(a.ctx), a.m.callKind(), state)
 	mayRelay := state.MajorityElsewhere && o.faultAge() < t.relay
 	stay := a.stay
 	if state.MajorityElsewhere || !a.resumes.Load() {

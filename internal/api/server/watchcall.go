@@ -47,13 +47,14 @@ func (s *Server) openWatch(a *eventStream) (grpcserver.StreamHandler, error) {
 	if err := s.moved(); err != nil {
 		return nil, err
 	}
-	client := listener.RemoteAddress(a.call.Context())
+	client := listener.RemoteAddress(a.ctx)
 	stream, err := s.node.Watch().NewStream(client)
 	if err != nil {
 		return nil, status.Error(codes.ResourceExhausted, "etcdserver: "+err.Error())
 	}
 	_, stream.TakesPieces = a.call.(*grpcserver.Call)
 	a.watches = stream
+	a.permit.JudgeByKey()
 	a.resumes.Store(true)
 	stream.Notify(a.call.Ready)
 	w := &watchCall{eventStream: a, stream: stream, sender: watchSender{s: s, sendMessage: a.send}}
@@ -100,7 +101,7 @@ func (w *watchCall) serve(request []byte, f access.Freshness) error {
 	if readCreate(request, &create) {
 		return w.createWatch(f, &create)
 	}
-	claim, err := w.s.reserve(w.call.Context(), w.m, request)
+	claim, err := w.s.reserve(w.ctx, w.m, request)
 	if err != nil {
 		return err
 	}
@@ -140,7 +141,7 @@ func (w *watchCall) Flush() {
 	for i := range *list {
 		if r := &(*list)[i]; r.Pieces != nil {
 			w.huge = *r
-		} else {
+		} else if w.maySend(r.Events) {
 			w.sender.send(r)
 		}
 	}
@@ -169,6 +170,9 @@ func (w *watchCall) sendPiece() {
 		w.finish(status.Error(codes.Unavailable, "etcdserver: cannot finish a large watch response: "+reason))
 		return
 	}
+	if !w.maySend([][]byte{data}) {
+		return
+	}
 	if w.left == 0 {
 		var n int
 		n, w.left = w.sender.nextMessage(r, len(r.Pieces), func(i int) int { return r.Pieces[i].Bytes })
@@ -185,7 +189,7 @@ func (w *watchCall) sendPiece() {
 // leave ends the stream if its client can resume all its watches at another member. A quiet watch stays through a
 // short fault, because the others may just have compacted the revision at which it would resume.
 func (w *watchCall) leave() {
-	t := treatments[clientkind.Of(w.call.Context())][watchStream]
+	t := treatments[clientkind.Of(w.ctx)][watchStream]
 	progress, ok := w.stream.Resumable(w.s.monitor.faultAge() >= t.quiet)
 	if !ok {
 		return
@@ -194,7 +198,7 @@ func (w *watchCall) leave() {
 		w.sender.send(&progress[i])
 	}
 	if w.stay > 0 && w.resumes.Load() {
-		w.s.refused.noteMoved(w.call.Context(), w.stay)
+		w.s.refused.noteMoved(w.ctx, w.stay)
 	}
 	w.finish(errStreamMoves)
 }
@@ -219,7 +223,7 @@ func jitter(connection string, d time.Duration) time.Duration {
 // createWatch creates a watcher, or tells the client why it does not. The watcher gets exactly the
 // interval that was authorised. A denial with access.AsApplied is not certain, so it is only returned.
 func (w *watchCall) createWatch(f access.Freshness, r *pb.WatchCreateRequest) error {
-	ctx := w.call.Context()
+	ctx := w.ctx
 	key := r.Key
 	if len(key) == 0 {
 		key = []byte{0} // the smallest key
@@ -270,7 +274,7 @@ const tokenWait = time.Second
 // cannotJudgeToken reports whether the stream should move, because its client may have logged in elsewhere after this
 // member fell behind. A rejection would end its watch for good. The member need not have noticed its fault yet.
 func (w *watchCall) cannotJudgeToken() bool {
-	ctx := w.call.Context()
+	ctx := w.ctx
 	if w.authorised.Load() || !treatments[clientkind.Of(ctx)][watchStream].moves {
 		return false
 	}

@@ -1,12 +1,16 @@
 package grpcproxy
 
 import (
+	"cmp"
 	"context"
 	"math"
+	"slices"
+	"strings"
 	"sync"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -187,6 +191,9 @@ func (w *watchStream) created(to *watcher, h *pb.ResponseHeader, revision int64)
 
 // canceled forwards the cluster's last response to a watcher. created says whether the client
 // already knows that the watcher was created.
+//
+// The cluster denies such a watcher when the proxy resumes it with the client's token, which may have expired. Only the
+// client can log in again, and some clients ignore a cancelled watcher. So the stream ends, as it does at a member.
 func (w *watchStream) canceled(to *watcher, h *pb.ResponseHeader, r *clientv3.WatchResponse, created bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -198,10 +205,27 @@ func (w *watchStream) canceled(to *watcher, h *pb.ResponseHeader, r *clientv3.Wa
 	if m.CancelReason == "" && r.Err() != nil {
 		m.CancelReason = r.Err().Error()
 	}
-	if !created {
+	switch {
+	case !created:
 		m.WatchId, m.Created = noWatcher, true
+	case isDenial(m.CancelReason):
+		w.failure = cmp.Or(w.failure, errResumeDenied)
+		wakeup.Signal(w.ready)
+		return
 	}
 	w.send(m)
+}
+
+// errResumeDenied makes a client open its stream again, and resume the watchers that are still permitted.
+var errResumeDenied = status.Error(codes.Unavailable,
+	"the cluster no longer accepts the token or the permissions of this watch stream; log in and watch again")
+
+// isDenial reports whether the cluster has refused a watcher because of its user or token. It sends only a text.
+func isDenial(reason string) bool {
+	denials := []error{
+		rpctypes.ErrPermissionDenied, rpctypes.ErrInvalidAuthToken, rpctypes.ErrAuthOldRevision, rpctypes.ErrUserEmpty,
+	}
+	return slices.ContainsFunc(denials, func(denial error) bool { return strings.Contains(reason, denial.Error()) })
 }
 
 // events sends events to a watcher. It uses several messages if they are large and the client accepts fragments.

@@ -39,9 +39,11 @@ var forwarded = map[command.Kind]string{
 // forwards reports whether c has to go to the source now.
 func (f *Front) forwards(c *command.Command) bool { return isClientWrite(c) && f.Fronts() }
 
-// isClientWrite reports whether the source decides about a command while this cluster follows it.
+// isClientWrite reports whether the source decides about a command while this cluster follows it. A member's own
+// compactions and renewals concern this cluster. Its only transaction deletes the key of a client that has stopped
+// waiting for a lock, and that key is the source's.
 func isClientWrite(c *command.Command) bool {
-	return forwarded[c.Kind] != "" && c.AuthRevision != command.ByMember
+	return forwarded[c.Kind] != "" && (c.AuthRevision != command.ByMember || c.Kind == command.KindTxn)
 }
 
 // refusedByFailback reports whether a client's write was refused here because the cluster had just handed its writes over to an

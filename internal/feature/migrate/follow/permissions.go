@@ -95,7 +95,7 @@ func (f *Front) copyUsers(ctx context.Context, passwords bool) error {
 // refused is the client's error; err is a failure to check.
 func (f *Front) authorize(ctx context.Context, c *command.Command) (refused, err error) {
 	users := f.Node.Auth().Snapshot()
-	if !users.Enabled() {
+	if !users.Enabled() || c.AuthRevision == command.ByMember {
 		return nil, nil
 	}
 	if c.AuthRevision != users.Stamp() && c.Kind != command.KindLeaseRenew {

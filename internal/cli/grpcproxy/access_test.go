@@ -1,0 +1,93 @@
+package grpcproxy
+
+import (
+	"context"
+	"strings"
+	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.uber.org/zap"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"holdfast/internal/testkit/servertest"
+)
+
+// When access changes, clientv3 resumes the watchers that are still permitted, misses no event, and gets the reason for
+// the others. A client that does not resume sees its stream fail. That holds at a member and through the proxy.
+func TestWatchesResumeAfterAccessChanges(t *testing.T) {
+	for _, way := range []string{"member", "proxy"} {
+		t.Run(way, func(t *testing.T) {
+			member := servertest.Start(t, "--bcrypt-cost=4").Endpoint()
+			endpoint := member
+			if way == "proxy" {
+				endpoint = launch(t, "--endpoints="+member)
+			}
+			watchesResume(t, member, endpoint)
+		})
+	}
+}
+
+func watchesResume(t *testing.T, member, endpoint string) {
+	ctx, cancel := context.WithTimeout(t.Context(), servertest.WaitTimeout)
+	defer cancel()
+	do := func(_ any, err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	as := func(endpoint, name string) *clientv3.Client {
+		config := clientv3.Config{Endpoints: []string{endpoint}, Username: name, Password: "p", Logger: zap.NewNop()}
+		c := must[*clientv3.Client](t)(clientv3.New(config))
+		t.Cleanup(func() { _ = c.Close() })
+		return c
+	}
+	root := dial(t, member)
+	for _, name := range []string{"root", "alice"} {
+		do(root.UserAdd(ctx, name, "p"))
+		do(root.RoleAdd(ctx, name))
+		do(root.UserGrantRole(ctx, name, name))
+	}
+	alice, watches := as(endpoint, "alice"), map[string]clientv3.WatchChan{}
+	for _, key := range []string{"kept", "lost"} {
+		do(root.RoleGrantPermission(ctx, "alice", key, "", clientv3.PermissionType(clientv3.PermRead)))
+		watches[key] = alice.Watch(ctx, key)
+	}
+	delivers := func(value string) {
+		t.Helper()
+		do(root.Put(ctx, "kept", value))
+		if r := <-watches["kept"]; len(r.Events) != 1 || string(r.Events[0].Kv.Value) != value {
+			t.Fatalf("%s: the permitted watch gets %v, %v", value, r.Events, r.Err())
+		}
+	}
+	ends := func(key string, reason error) {
+		t.Helper()
+		if r := <-watches[key]; r.Err() == nil || !strings.Contains(r.Err().Error(), reason.Error()) {
+			t.Fatalf("the watch of %q gets %v, %v, want %v", key, r.Events, r.Err(), reason)
+		}
+	}
+
+	do(root.AuthEnable(ctx))
+	root = as(member, "root")
+	delivers("after authentication is enabled")
+	do(root.UserChangePassword(ctx, "alice", "p"))
+	delivers("after the password is set again")
+	do(root.RoleRevokePermission(ctx, "alice", "lost", ""))
+	delivers("after a revocation")
+	do(root.Put(ctx, "lost", "secret"))
+	ends("lost", rpctypes.ErrPermissionDenied)
+	delivers("after the other watch has ended")
+
+	plain := must[pb.Watch_WatchClient](t)(pb.NewWatchClient(alice.ActiveConnection()).Watch(ctx))
+	create := &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: []byte("kept")}}
+	do(nil, plain.Send(&pb.WatchRequest{RequestUnion: create}))
+	do(plain.Recv())
+	do(root.UserDelete(ctx, "alice"))
+	ends("kept", rpctypes.ErrAuthFailed)
+	if r, err := plain.Recv(); status.Code(err) != codes.Unavailable {
+		t.Errorf("the stream of a deleted user gets %v, %v", r, err)
+	}
+}
