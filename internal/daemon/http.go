@@ -20,6 +20,7 @@ func (m *Member) addHTTPHandlers() error {
 		Conn:            conn,
 		MaxRequestBytes: int(c.MaxRequestBytes),
 		Claim:           m.server.Claim,
+		ReserveChunk:    m.server.ReserveChunk,
 		Address:         ports.ClientAddress,
 		TakeWebSocket:   m.server.Ports.WebSockets.Acquire,
 	})

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"sync"
 
 	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
 	"google.golang.org/protobuf/proto"
@@ -25,37 +26,53 @@ func newAnswer(of protoreflect.MessageDescriptor) *answer { return &answer{Messa
 // limits until body is closed.
 func (a *answer) TakeLarge(size int, body io.ReadCloser) { a.size, a.body = size, body }
 
-// writeLarge writes a large response as JSON between two texts, and closes its body. An error can no longer be reported
-// by a status. So it aborts the HTTP response, which no client then takes for complete.
-func (a *answer) writeLarge(w http.ResponseWriter, out runtime.Marshaler, before, after string) {
-	defer a.body.Close()
+// writeLarge writes a large response as JSON between two texts, and closes its body. After an error it has written
+// nothing. An error that comes after the first byte can no longer be reported by a status. So writeLarge then aborts the
+// HTTP response, which no client takes for complete.
+func (g *Gateway) writeLarge(
+	ctx context.Context, a *answer, out runtime.Marshaler, w *chunkWriter, before, after string,
+) error {
+	closeBody := sync.OnceValue(a.body.Close)
+	defer closeBody()
+	defer w.discard()
+	if err := w.collect(ctx, g.config.ReserveChunk, a.size); err != nil {
+		return err
+	}
 	w.Header().Set("Content-Type", out.ContentType(a.Message))
 	_, _ = io.WriteString(w, before) // later writes fail too
 	err := transcode(w, a.body, a.ProtoReflect().Descriptor(), a.size, out.Marshal)
+	_ = closeBody() // a slow client then holds only the JSON
+	if err != nil && w.collects() {
+		return err
+	}
 	if err == nil {
 		_, err = io.WriteString(w, after)
 	}
-	if err != nil {
+	if err != nil || w.send() != nil {
 		panic(http.ErrAbortHandler)
 	}
+	return nil
 }
 
 // forwardStream writes the responses of a stream as JSON, one on each line. receive reads the next one. grpc-gateway
-// writes the small ones; a large one arrives encoded and is converted here piece by piece.
+// writes the small ones; a large one arrives encoded and is converted here.
 func (g *Gateway) forwardStream(ctx context.Context, out runtime.Marshaler, w http.ResponseWriter, r *http.Request,
 	of protoreflect.MessageDescriptor, receive func(any) error) {
 	lines := &streamWriter{ResponseWriter: w}
 	runtime.ForwardResponseStream(ctx, g.mux, lineMarshaler{out}, lines, r, func() (proto.Message, error) {
 		for {
 			a := newAnswer(of)
-			if err := receive(a); err != nil || a.body == nil {
-				if err != nil && !errors.Is(err, io.EOF) {
-					prepareError(w, r, err)
-				}
+			err := receive(a)
+			if err == nil && a.body != nil {
+				err = g.writeLarge(ctx, a, out, newChunkWriter(w, r), `{"result":`, "}\n")
+			}
+			if err != nil && !errors.Is(err, io.EOF) {
+				prepareError(w, r, err)
+			}
+			if err != nil || a.body == nil {
 				return a.Message, err
 			}
 			lines.written = true
-			a.writeLarge(w, out, `{"result":`, "}\n")
 			_ = http.NewResponseController(w).Flush() // the next write fails too
 		}
 	})

@@ -16,12 +16,15 @@
 //	G3  Bodies have the limit of gRPC messages, with room for base64. Each message of a stream is
 //	    limited too, but not the stream. Messages count against the server's memory for requests
 //	    while they arrive and when they are decoded. The number of open WebSockets is limited.
-//	G4  A large answer becomes JSON piece by piece, and counts against the server's limits for
-//	    answers until the last piece is written. One that fails midway is never completed.
+//	G4  A large answer counts against the server's limits for answers until it is written. One that
+//	    fails midway is never completed.
+//	G5  Over HTTP/1.1, a message of up to MaxChunkBytes is one chunk. Any other large message
+//	    becomes JSON piece by piece, while its client reads.
 //
 // Use:
 //
-//	g, err := jsonapi.New(jsonapi.Config{Conn: server.Local(), MaxRequestBytes: 1536 << 10, Claim: server.Claim})
+//	g, err := jsonapi.New(jsonapi.Config{Conn: server.Local(), MaxRequestBytes: 1536 << 10,
+//		Claim: server.Claim, ReserveChunk: server.ReserveChunk, Address: ports.ClientAddress})
 //	mux.Handle("/v3/", jsonapi.NewOrigins(origins, hosts).Wrap(g))
 package jsonapi
 
@@ -57,6 +60,8 @@ type Config struct {
 	MaxRequestBytes int
 	// Claim returns an empty claim on the memory for requests, for the peer in ctx.
 	Claim func(ctx context.Context) *requestmem.Claim
+	// ReserveChunk reserves the memory in which a large response is collected.
+	ReserveChunk ReserveFunc
 	// Address returns the client's address of a request. It becomes the peer address of the calls.
 	Address func(*http.Request) net.Addr
 	// TakeWebSocket reserves a slot for a WebSocket of the peer in ctx. The error says why there is

@@ -124,7 +124,7 @@ func (g *Gateway) call(ctx context.Context, m route, in runtime.Decoder, out run
 		if err == nil && answer.body == nil {
 			runtime.ForwardResponseMessage(ctx, g.mux, out, w, r, answer.Message)
 		} else if err == nil {
-			answer.writeLarge(w, out, "", "")
+			err = g.writeLarge(ctx, answer, out, newChunkWriter(w, r), "", "")
 		}
 		return err
 	}

@@ -19,7 +19,8 @@ type overBoth struct{ m *testing.M }
 var fastGRPC bool
 
 // runOnce matches the costly tests whose subject is the same with both gRPC servers.
-const runOnce = "^Test(AccessEnds|GHSA_6vch_q96h_7gc3|JSONWebTokens|LocalLeaves|SimpleTokenLivesAfterItsLastUse)$"
+const runOnce = "^Test(AccessEnds|GHSA_6vch_q96h_7gc3|JSONWebTokens|LocalLeaves|SimpleTokenLivesAfterItsLastUse|" +
+	"JSONMessageIsOneChunk|UnreadJSONMessages)$"
 
 func (o overBoth) Run() int {
 	for _, fastGRPC = range []bool{true, false} {

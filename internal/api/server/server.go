@@ -193,6 +193,8 @@ func New(n Node, o Options) *Server {
 	})
 	s.large = largeAnswers{s: s, work: o.Writers.Work(lazyThrottle), open: map[*lazyBody]struct{}{}}
 	s.large.limiter = newBudgetLimiter(n.KV(), "large answers", lazyBytes, minLazyAnswers)
+	budget, _ := n.KV().AnswerBudget()
+	s.large.chunks = newChunkMemory(budget)
 	s.monitor = newStreamMonitor(s)
 	s.stats = callstats.New(n, callstats.Options{
 		Access: s.Access, Record: o.Record, Metrics: o.Metrics, Stopping: s.stopping,

@@ -10,7 +10,6 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"runtime"
-	"runtime"
 	"strings"
 	"testing"
 	"time"

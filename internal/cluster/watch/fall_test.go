@@ -289,6 +289,35 @@ func TestResponsesFitClients(t *testing.T) {
 	}
 }
 
+// A large revision has a response of its own, whether it comes from the queue, the ring or the history. So a client
+// with a limit on messages can read every catch-up whose revisions it could read one by one.
+func TestLargeRevisionComesAlone(t *testing.T) {
+	for name, o := range map[string]Options{"queue": {}, "ring": {}, "history": {RingBytes: 1, RingMaxBytes: 1}} {
+		w := newWorld(t, mvcc.Options{}, o)
+		s, request := w.opened(), Request{Interval: point("k"), Start: 2}
+		if name == "queue" {
+			s.Watch(request)
+		}
+		for i := range 2 * mergeItems {
+			w.do(w.put(strings.Repeat("x", 1+fullBytes*(i%10/9)), "k"))
+		}
+		if name != "queue" {
+			s.Watch(request)
+		}
+		c := &catchUp{hub: w.hub}
+		for got, turns := 0, 0; got < 2*mergeItems; turns++ {
+			if w.catchUp(c); turns > 1000 {
+				t.Fatalf("%s: nothing comes after %d events", name, got)
+			}
+			for _, r := range s.Take(nil) {
+				if got += r.Count; r.Bytes > fullBytes && r.Count > 1 {
+					t.Errorf("%s: a response of %d bytes has %d revisions", name, r.Bytes, r.Count)
+				}
+			}
+		}
+	}
+}
+
 // TestRebaseLower tests Rebase with a store of a lower revision. A live watcher continues with the
 // next revision of that store. A watcher with a start revision in the future still waits for it.
 func TestRebaseLower(t *testing.T) {

@@ -87,6 +87,7 @@ func (c *catchUp) readLarge(ctx context.Context, view *mvcc.View, rev ident.Revi
 		c.hub.counts.read.Add(1)
 	})
 	finish()
+	r.bytes = read.bytes
 	if err == nil && len(omitted) > 0 {
 		read.source = &source{view: view, rev: rev, omitted: omitted}
 		ctx, read.source.release = context.WithTimeout(ctx, c.hub.o.ViewMaxAge)

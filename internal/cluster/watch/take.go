@@ -19,8 +19,9 @@ const (
 	mergeItems = 64
 	// mergeBytes is the size at which a merged response takes no further queue items.
 	mergeBytes = 64 << 10
-	// fullBytes is the size at which a response takes no further revision in any case. Most gRPC
-	// clients accept 4 MiB; this leaves room for one large revision at the end.
+	// fullBytes is the size at which a response takes no further revision in any case. A revision of this
+	// size begins a new response. So a response that is too large for a client has only one revision:
+	// most gRPC clients accept 4 MiB, and some JSON clients only what the gateway writes at once.
 	fullBytes = 512 << 10
 )
 
@@ -169,12 +170,12 @@ func (t *takeState) events(i item) *Watcher {
 		if events == nil {
 			return t.markLagging(w, wholeRevision.number)
 		}
-		t.add(w, t.response(w), part{r: wholeRevision}, events)
+		t.add(w, t.response(w, wholeRevision), part{r: wholeRevision}, events)
 		return nil
 	}
 	if batch.read != nil && batch.read.source != nil && s.TakesPieces {
 		w.takeID, w.resume = 0, batch.read.source.rev+1 // it is not merged into an earlier response
-		r := t.response(w)
+		r := t.response(w, batch.parts[0].r)
 		r.Revision = batch.through
 		batch.read.source.addPieces(r, w, batch.parts[0])
 		t.bytes, t.sent = takeBytes, t.sent+int64(r.Count)
@@ -188,10 +189,10 @@ func (t *takeState) events(i item) *Watcher {
 		}
 		lists = append(lists, events)
 	}
-	r := t.response(w)
+	var r *Response
 	for n, p := range batch.parts {
-		if r.Bytes >= fullBytes {
-			r = t.response(w)
+		if r == nil || r.Bytes >= fullBytes || p.r.bytes >= fullBytes {
+			r = t.response(w, p.r)
 		}
 		t.add(w, r, p, lists[n])
 	}
@@ -212,10 +213,11 @@ func (t *takeState) markLagging(w *Watcher, from ident.Revision) *Watcher {
 	return w
 }
 
-// response returns the response for the next events of w: when merging, its last one of this Take if that is still
+// response returns the response for the events of w in next: when merging, its last one of this Take if both are
 // small, and otherwise a new one.
-func (t *takeState) response(w *Watcher) *Response {
-	if !t.merge || w.takeID != t.s.mu.takeID || t.dst[w.responseIndex].Bytes >= mergeBytes {
+func (t *takeState) response(w *Watcher, next *revision) *Response {
+	merges := t.merge && w.takeID == t.s.mu.takeID && next.bytes < fullBytes
+	if !merges || t.dst[w.responseIndex].Bytes >= mergeBytes {
 		w.responseIndex, w.takeID = uint32(len(t.dst)), t.s.mu.takeID
 		t.next()
 	}
