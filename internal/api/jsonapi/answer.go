@@ -27,8 +27,8 @@ func newAnswer(of protoreflect.MessageDescriptor) *answer { return &answer{Messa
 func (a *answer) TakeLarge(size int, body io.ReadCloser) { a.size, a.body = size, body }
 
 // writeLarge writes a large response as JSON between two texts, and closes its body. After an error it has written
-// nothing. An error that comes after the first byte can no longer be reported by a status. So writeLarge then aborts the
-// HTTP response, which no client takes for complete.
+// nothing. An error that comes after the first byte can no longer be reported by a status. So writeLarge then aborts
+// the HTTP response, which no client takes for complete.
 func (g *Gateway) writeLarge(
 	ctx context.Context, a *answer, out runtime.Marshaler, w *chunkWriter, before, after string,
 ) error {

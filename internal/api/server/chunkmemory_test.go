@@ -35,8 +35,8 @@ func serveJSON(t *testing.T, f Node, o Options) (*Server, string) {
 	return s, address
 }
 
-// postForChunks sends a request over HTTP/1.1, and reads the head of the response. next returns its next chunk, which is
-// empty at the end.
+// postForChunks sends a request over HTTP/1.1, and reads the head of the response. next returns its next chunk, which
+// is empty at the end.
 func postForChunks(t *testing.T, address, path, body string) (next func() ([]byte, error)) {
 	t.Helper()
 	conn, err := net.Dial("tcp", address)

@@ -9,7 +9,6 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
-	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -252,10 +251,9 @@ func TestPlainClientIsRejected(t *testing.T) {
 	if err := put(t, s.address, nil); err == nil {
 		t.Error("a plain gRPC client comes in")
 	}
-	lines := s.logged.FilterMessage("rejected connection on client endpoint")
-	for ctx := timeout(t); lines.Len() == 0 && ctx.Err() == nil; runtime.Gosched() { // the line follows the response
-		lines = s.logged.FilterMessage("rejected connection on client endpoint")
-	}
+	const rejected = "rejected connection on client endpoint"
+	waitUntil(t, "the log has the rejection", func() bool { return s.logged.FilterMessage(rejected).Len() > 0 })
+	lines := s.logged.FilterMessage(rejected)
 	if lines.Len() == 0 || lines.All()[0].Level != zap.WarnLevel || lines.All()[0].ContextMap()["remote-addr"] == "" {
 		t.Errorf("logged: %v", lines.All())
 	}
