@@ -8,7 +8,7 @@
 //	E4  It is not clearly worse than a release, if one runs too.
 //	E5  It carries at least half of the load. Otherwise the other rules would say little.
 //
-// A time violates E3 or E4 only if it does so in a second run too (gate.G4).
+// A rising CPU time and a violation of E4 count only if a second run has them too (gate.Confirm).
 package endurance
 
 import (
@@ -117,7 +117,7 @@ func (e endurance) compare(ctx context.Context) error {
 	return err
 }
 
-// compareOnce runs each system. It returns the findings about times, and any other violation as an error.
+// compareOnce runs each system. It returns the findings that need a second run, and any other violation as an error.
 func (e endurance) compareOnce(ctx context.Context, compared []systems.System, reversed bool) ([]string, error) {
 	var err error
 	if e.dir, err = os.MkdirTemp(e.dir, "run-"); err != nil {
@@ -137,13 +137,14 @@ func (e endurance) compareOnce(ctx context.Context, compared []systems.System, r
 	err = errors.Join(writeEnduranceTable(os.Stdout, runs), runs[0].judge())
 	var release *enduranceRun
 	if e.previous != "" {
-		release = runs[1]
-		err = errors.Join(err, runs[0].noWorseThan(release))
+		if release = runs[1]; release.err != nil {
+			err = errors.Join(err, errors.New("the release has not finished its run, so nothing was compared"))
+		}
 	}
 	if e.chart != "" && !reversed {
 		err = errors.Join(err, os.WriteFile(e.chart, enduranceChart(runs), 0o644))
 	}
-	return runs[0].slowTimes(release), err
+	return runs[0].findings(release), err
 }
 
 // run runs one system, and adds the readings to r. It ends at the first violation of E1.

@@ -71,11 +71,11 @@ func TestEnduranceRules(t *testing.T) {
 		{"<nil> []", func(r *reading, _ float64) { r.written = r.written * 7 / 10 }},
 		{"<nil> [the write rate is worse", func(r *reading, _ float64) { r.written = r.written * 6 / 10 }},
 		{"only 2.0 of 8 MB", func(r *reading, _ float64) { r.written /= 4 }},
-		{"300.0, but the release has 200.0", func(r *reading, _ float64) { r.members[1].memory = 300e6 }},
+		{"follower's memory, MB is worse", func(r *reading, _ float64) { r.members[1].memory = 300e6 }},
 		{"failed attempts", func(r *reading, _ float64) { r.failed = r.served / 100 }},
 	} {
 		run := steadyRun(c.change)
-		got := fmt.Sprint(errors.Join(run.judge(), run.noWorseThan(previous)), run.slowTimes(previous))
+		got := fmt.Sprint(run.judge(), run.findings(previous))
 		if !strings.Contains(got, c.want) {
 			t.Errorf("case %d: %q lacks %q", i, got, c.want)
 		}

@@ -152,24 +152,9 @@ func (r *enduranceRun) figures() []enduranceFigure {
 	return figures
 }
 
-// noWorseThan returns the violations of E4 that are no times.
-func (r *enduranceRun) noWorseThan(release *enduranceRun) error {
-	if release.err != nil {
-		return errors.New("the release has not finished its run, so nothing was compared")
-	}
-	var problems []error
-	before := release.figures()
-	for i, f := range r.figures() {
-		if !f.time && f.value > gate.Scatter*before[i].value+f.slack {
-			problems = append(problems,
-				fmt.Errorf("%s: %.1f, but the release has %.1f", f.name, f.value, before[i].value))
-		}
-	}
-	return errors.Join(problems...)
-}
-
-// slowTimes returns the times that violate E3 and E4, as findings for gate.Confirm. release may be nil.
-func (r *enduranceRun) slowTimes(release *enduranceRun) (findings []string) {
+// findings returns the violations that count only if a second run has them too: a CPU time that keeps rising (E3), and
+// those of E4. release may be nil.
+func (r *enduranceRun) findings(release *enduranceRun) (findings []string) {
 	for member, role := range roles {
 		for _, what := range resources {
 			_, rising := trend(r.steady(what, member), what.slack)
@@ -183,7 +168,11 @@ func (r *enduranceRun) slowTimes(release *enduranceRun) (findings []string) {
 	}
 	before := release.figures()
 	for i, f := range r.figures() {
-		if f.time && gate.Slower(f.value, before[i].value, f.slack) {
+		worse := f.value > gate.Scatter*before[i].value+f.slack
+		if f.time {
+			worse = gate.Slower(f.value, before[i].value, f.slack)
+		}
+		if worse {
 			findings = append(findings, "the "+f.name+" is worse than with the release")
 		}
 	}

@@ -38,10 +38,11 @@ func Slower(ours, baseline, noise float64) bool {
 	return ours > baseline && ours >= Slowdown*baseline+noise
 }
 
-// MoreOften reports whether the build has clearly more failures than another server. Each slice has the failures of
-// each run in the same scene, and is not empty. Where failures depend on chance, the runs of equal servers overlap.
+// MoreOften reports whether the build has clearly more failures than another server: its median run is beyond the
+// other's worst. Each slice has the failures of each run in the same scene, and is not empty.
 func MoreOften[N int | float64](ours, theirs []N) bool {
-	return float64(slices.Min(ours)) > Scatter*float64(slices.Max(theirs))
+	median := slices.Sorted(slices.Values(ours))[len(ours)/2]
+	return float64(median) > Scatter*float64(slices.Max(theirs))
 }
 
 // Confirm returns the findings that each of Pairs paired runs has. It makes no further run once none is left. A finding

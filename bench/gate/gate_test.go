@@ -31,7 +31,8 @@ func TestMoreOften(t *testing.T) {
 	}{
 		{[]int{0}, []int{0}, false},
 		{[]int{1, 1, 1}, []int{0, 0, 0}, true},
-		{[]int{1, 0, 1}, []int{0, 0, 0}, false},
+		{[]int{1, 0, 1}, []int{0, 0, 0}, true},
+		{[]int{1, 0, 0}, []int{0, 0, 0}, false},
 		{[]int{1, 1, 1}, []int{0, 1, 0}, false},
 		{[]int{50}, []int{40}, false},
 		{[]int{51, 90}, []int{40, 10}, true},

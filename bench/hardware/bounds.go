@@ -17,10 +17,10 @@ var boundsOf = map[string][]bound{
 	"registry@small-volume": {{figure: "syncs a second", slack: 20}},
 	"idle@zones":            {{figure: sentFigure, factor: 1.3}},
 
-	// A read takes one round trip. These are 1.15 round trips of 70 ms.
+	// A read takes one round trip of 70 ms, not two.
 	"readers@regions": {
-		{figure: "get at leader: median in ms", slack: 80.5},
-		{figure: "get at follower: median in ms", slack: 80.5},
+		{figure: "get at leader: median in ms", slack: 105},
+		{figure: "get at follower: median in ms", slack: 105},
 	},
 }
 

@@ -42,9 +42,9 @@ func timeRule(noise float64) rule {
 	return func(ours, released float64) bool { return gate.Slower(ours, released, noise) }
 }
 
-// countRule bounds a count by the release's. Counts vary less than times do.
+// countRule bounds a count by the release's. Syncs and bytes depend on batching, so they scatter too.
 func countRule(slack float64) rule {
-	return func(ours, released float64) bool { return ours > 1.15*released+slack }
+	return func(ours, released float64) bool { return ours > gate.Scatter*released+slack }
 }
 
 // failureRule has no slack, because no work has a fault: where the release fails no request, the build may fail none.

@@ -52,8 +52,8 @@ func TestJudge(t *testing.T) {
 		{"all servers fail", put(failing(1000)), put(failing(1000)), result{}, []string{"put never succeeds"}},
 		{"never reached", result{}, result{}, good, []string{"put never succeeds"}},
 		{"the others never reach it", good, result{}, result{}, nil},
-		{"only etcd is cheaper", costing(good, costs{115, 124, 150, 1640}), cheap, good, nil},
-		{"costs have risen", costing(good, costs{116, 126, 151, 1660}), cheap, good,
+		{"only etcd is cheaper", costing(good, costs{125, 135, 150, 1750}), cheap, good, nil},
+		{"costs have risen", costing(good, costs{126, 136, 151, 1751}), cheap, good,
 			worse("syncs a second", "kB written a second", "ms of CPU a second", "kB of zeros in all")},
 	} {
 		if got := judge([roles]result{c.build, c.release, c.etcd}); !slices.Equal(got, c.want) {

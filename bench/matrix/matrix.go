@@ -44,7 +44,7 @@ func Run(args []string) error {
 	release := flags.String("release", "",
 		"the holdfast program of an earlier release; failed calls and lost leases that it has as often do not count")
 	parallel := flags.Int("parallel", 2, "how many scenes run at the same time")
-	flags.IntVar(&m.repeats, "repeats", 5, "how often a scene runs at most; it runs again while it has a worse cell")
+	flags.IntVar(&m.repeats, "repeats", 9, "how often a scene runs at most; it runs again while it has a worse cell")
 	binary := flags.String("holdfast", os.Getenv("HOLDFAST_BINARY"),
 		"the holdfast program (default: built from the module around this one)")
 	flags.StringVar(&m.dir, "logs", "", "a directory in which the logs of all runs are kept")

@@ -46,8 +46,7 @@ func blocks(kind int, ours []int, others [][]int) bool {
 	case wrongReads: // neither chance nor another system excuses one
 		return slices.Max(ours) > 0
 	case deadWatches: // no release excuses one, but some libraries lose their watches with every server
-		median := slices.Sorted(slices.Values(ours))[len(ours)/2]
-		return median > slices.Max(others[0])
+		return gate.MoreOften(ours, others[0])
 	default: // gate.G2
 		return gate.MoreOften(ours, slices.Concat(others...))
 	}

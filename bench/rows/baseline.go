@@ -12,14 +12,17 @@ import (
 // so only a promise of the manual judges them.
 var extremes = regexp.MustCompile(`longest|p99\.9|^beside |^put after `)
 
-// asTime returns a figure as a time, and the difference that is noise. ok is false if it is no time, or an extreme.
+// ofTheMachine matches the metrics that measure the disk or a link, and not a server.
+var ofTheMachine = regexp.MustCompile(`^fdatasync|^one sync$|^one round trip$`)
+
+// asTime returns a figure as a time, and the difference that is noise. ok is false if the baseline does not judge it.
 func asTime(l line, value float64) (time, noise float64, ok bool) {
 	noise = gate.MedianNoise
 	if strings.Contains(l.Metric, "p99") {
 		noise = gate.P99Noise
 	}
 	switch {
-	case extremes.MatchString(l.Metric):
+	case extremes.MatchString(l.Metric), ofTheMachine.MatchString(l.Metric):
 		return 0, 0, false
 	case l.Unit == "µs": // the CPU time of one operation, which is a mean of many
 		return value, 0, true

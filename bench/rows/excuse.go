@@ -64,6 +64,7 @@ func (r *report) releaseFailsAsOften(l line) bool {
 		}
 		return percentages
 	}
-	theirs := r.values[key(l.Row, l.Metric, releaseName)]
-	return len(theirs) > 0 && !gate.MoreOften(failures(l.HoldfastRuns), failures(theirs))
+	ours, theirs := failures(l.HoldfastRuns), failures(r.values[key(l.Row, l.Metric, releaseName)])
+	releaseFails := slices.ContainsFunc(theirs, func(percent float64) bool { return percent > 0 })
+	return releaseFails && !gate.MoreOften(ours, theirs)
 }

@@ -157,6 +157,7 @@ func TestSlowerThanBaseline(t *testing.T) {
 		{"rate", "op/s", 0, 1000, true},
 		{"rate", "op/s", 0, 0, false},
 		{"longest put", "ms", 900, 10, false},
+		{fdatasyncMetric, "ms", 900, 10, false},
 		{"peak memory", "MiB", 900, 10, false},
 	} {
 		l := line{Metric: c.metric, Unit: c.unit,
@@ -182,7 +183,8 @@ func TestLastReleaseExcusesFailures(t *testing.T) {
 	}{
 		{[]float64{96, 96, 90}, nil, false},
 		{[]float64{93, 93, 93}, []float64{98, 94, 98}, false},
-		{[]float64{67, 67, 67}, []float64{98, 94, 98}, true},
+		{[]float64{67, 67, 98}, []float64{98, 94, 98}, true},
+		{[]float64{94, 94, 94}, []float64{100, 100, 100}, true},
 	} {
 		r := newReport(settings{scale: fullScale}, "", []systems.System{named("holdfast"), named("etcd")})
 		for _, served := range c.ours {

@@ -123,6 +123,7 @@ func (r *report) lines() ([]line, error) {
 			}
 		}
 		if r.slowerThanBaseline(l) {
+			l.Mark = fmt.Sprintf("bound ratio < %.2f", gate.Slowdown)
 			l.Broken = fmt.Sprintf("the limit of %g times %s, which has %.4g", gate.Slowdown, r.Peer, l.PeerRuns)
 		}
 		if l.Open == "" && l.Mark == "" {
