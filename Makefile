@@ -41,7 +41,7 @@ suites: $(SUITES) ## lists the gates and their long suites; SUITES="soak chaos" 
 
 # A wrong name must be refused before the other suites have run for hours.
 ifneq ($(filter suites,$(MAKECMDGOALS)),)
-$(foreach name,$(filter-out $(targets),$(SUITES)),$(error There is no suite $(name). "make suites" lists them))
+$(foreach name,$(filter-out $(targets),$(SUITES)) $(filter $(gates),$(SUITES)),$(error There is no suite $(name). "make suites" lists them))
 endif
 
 release-check: ## every long suite at its smallest size, as root; a second run resumes the first
@@ -56,7 +56,9 @@ coverage: ## the statement coverage of the product over test and integration, wi
 	@scripts/coverage.sh
 
 $(long_suites):
-	@scripts/suites.sh run $@
+	@scripts/suites.sh note $@ began
+	@scripts/$@.sh
+	@scripts/suites.sh note $@ passed
 
 $(gates):
 	@GATE=$@ scripts/release-check.sh

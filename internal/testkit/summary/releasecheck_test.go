@@ -140,13 +140,14 @@ func TestReleaseCheckRefusesMistakes(t *testing.T) {
 // The Makefile and the workflow get the suites from the list, without the sizes of the release check.
 func TestListOfSuites(t *testing.T) {
 	c := newCheckout(t)
-	c.expect("make suites", succeeds, "", "early: it comes first\n +one .*\n +two +not run +the second\n\nlate: ")
+	c.expect("make suites", succeeds, "", "early: it comes first\n +one .*\n +two +- +the second\n\nlate: ")
 	c.expect("make suites SUITES='three one'", succeeds, "three one")
-	c.must("echo false >bin/one")
-	c.expect("make one", fails, "one")
-	c.expect("make suites", succeeds, "", `one +\d+ s, failed +the first`, "two +not run", `three +\d+ s +the third`)
-	c.must("echo three 1790 0 >>bin/suite-durations")
+	c.must("echo false >bin/two")
+	c.expect("make two", fails, "two")
+	c.expect("make suites", succeeds, "", "two +- ", `three +\d+ s +the third`)
+	c.must(`printf 'three %s\n' 'began 10' 'passed 1800' 'began 2000' >>bin/suite-durations`)
 	c.expect("make suites", succeeds, "", "three +30 min")
 	c.expect("make suites SUITES='one four'", fails, "", "no suite four")
+	c.expect("make suites SUITES='one late'", fails, "", "no suite late")
 	c.expect("scripts/suites.sh names sandbox", succeeds, "", "^two$")
 }
