@@ -19,6 +19,7 @@ import (
 	"holdfast/internal/cluster/survey"
 	"holdfast/internal/config"
 	"holdfast/internal/daemon/wiring"
+	"holdfast/internal/feature/diagnose/doctor"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/machine"
@@ -220,7 +221,8 @@ func (m *Member) reportList(d *holdfastpb.MemberDetails) {
 	for i, path := range d.RemovedFolders {
 		d.RemovedFolders[i] = strings.ToValidUTF8(path, "?")
 	}
-	d.Recoveries = uint32(len(m.node.Lineage.Recoveries))
+	own := survey.StatusOf(m.node, m.transport.Met).Identity
+	d.Recoveries, d.History = uint32(len(own.Recoveries)), doctor.HistoryMessage(own)
 	if m.place.list != nil {
 		list, err := m.place.list.List()
 		if d.Peers, d.MarkedPeers = list.URLs, list.Marked; err != nil {

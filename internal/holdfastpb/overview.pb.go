@@ -544,6 +544,7 @@ type MemberDetails struct {
 	RemovedFolders        []string               `protobuf:"bytes,22,rep,name=removed_folders,json=removedFolders,proto3" json:"removed_folders,omitempty"` // in its data directory, with the files of removed members
 	MarkedPeers           []string               `protobuf:"bytes,23,rep,name=marked_peers,json=markedPeers,proto3" json:"marked_peers,omitempty"`          // those of peers that are marked as observers
 	Recoveries            uint32                 `protobuf:"varint,24,opt,name=recoveries,proto3" json:"recoveries,omitempty"`                              // how often "holdfast recover" has replaced the history that it has
+	History               *MemberHistory         `protobuf:"bytes,25,opt,name=history,proto3" json:"history,omitempty"`                                     // releases up to 0.6.0 leave it out
 	BackupTimes           []int64                `protobuf:"varint,40,rep,packed,name=backup_times,json=backupTimes,proto3" json:"backup_times,omitempty"`  // of the last backups that were confirmed to it, in seconds since 1970
 	unknownFields         protoimpl.UnknownFields
 	sizeCache             protoimpl.SizeCache
@@ -656,11 +657,95 @@ func (x *MemberDetails) GetRecoveries() uint32 {
 	return 0
 }
 
+func (x *MemberDetails) GetHistory() *MemberHistory {
+	if x != nil {
+		return x.History
+	}
+	return nil
+}
+
 func (x *MemberDetails) GetBackupTimes() []int64 {
 	if x != nil {
 		return x.BackupTimes
 	}
 	return nil
+}
+
+// MemberHistory tells the history of a member apart from others with the same cluster id.
+type MemberHistory struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Incarnation   uint64                 `protobuf:"varint,1,opt,name=incarnation,proto3" json:"incarnation,omitempty"`                                                            // the random id of its data directory
+	Met           map[uint64]uint64      `protobuf:"bytes,2,rep,name=met,proto3" json:"met,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // the incarnations of the other members at the first contact, by their ids
+	Recoveries    []uint64               `protobuf:"varint,3,rep,packed,name=recoveries,proto3" json:"recoveries,omitempty"`                                                       // the ids of the recoveries that have made it, oldest first
+	Origins       []uint64               `protobuf:"varint,4,rep,packed,name=origins,proto3" json:"origins,omitempty"`                                                             // the incarnations that the survivor of the first recovery knew
+	NoData        bool                   `protobuf:"varint,5,opt,name=no_data,json=noData,proto3" json:"no_data,omitempty"`                                                        // it was admitted, and has received nothing yet
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MemberHistory) Reset() {
+	*x = MemberHistory{}
+	mi := &file_internal_holdfastpb_overview_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MemberHistory) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MemberHistory) ProtoMessage() {}
+
+func (x *MemberHistory) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_holdfastpb_overview_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MemberHistory.ProtoReflect.Descriptor instead.
+func (*MemberHistory) Descriptor() ([]byte, []int) {
+	return file_internal_holdfastpb_overview_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *MemberHistory) GetIncarnation() uint64 {
+	if x != nil {
+		return x.Incarnation
+	}
+	return 0
+}
+
+func (x *MemberHistory) GetMet() map[uint64]uint64 {
+	if x != nil {
+		return x.Met
+	}
+	return nil
+}
+
+func (x *MemberHistory) GetRecoveries() []uint64 {
+	if x != nil {
+		return x.Recoveries
+	}
+	return nil
+}
+
+func (x *MemberHistory) GetOrigins() []uint64 {
+	if x != nil {
+		return x.Origins
+	}
+	return nil
+}
+
+func (x *MemberHistory) GetNoData() bool {
+	if x != nil {
+		return x.NoData
+	}
+	return false
 }
 
 type MemberCertificate struct {
@@ -674,7 +759,7 @@ type MemberCertificate struct {
 
 func (x *MemberCertificate) Reset() {
 	*x = MemberCertificate{}
-	mi := &file_internal_holdfastpb_overview_proto_msgTypes[7]
+	mi := &file_internal_holdfastpb_overview_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -686,7 +771,7 @@ func (x *MemberCertificate) String() string {
 func (*MemberCertificate) ProtoMessage() {}
 
 func (x *MemberCertificate) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_holdfastpb_overview_proto_msgTypes[7]
+	mi := &file_internal_holdfastpb_overview_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -699,7 +784,7 @@ func (x *MemberCertificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberCertificate.ProtoReflect.Descriptor instead.
 func (*MemberCertificate) Descriptor() ([]byte, []int) {
-	return file_internal_holdfastpb_overview_proto_rawDescGZIP(), []int{7}
+	return file_internal_holdfastpb_overview_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *MemberCertificate) GetPeer() bool {
@@ -743,7 +828,7 @@ type MemberKeys struct {
 
 func (x *MemberKeys) Reset() {
 	*x = MemberKeys{}
-	mi := &file_internal_holdfastpb_overview_proto_msgTypes[8]
+	mi := &file_internal_holdfastpb_overview_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -755,7 +840,7 @@ func (x *MemberKeys) String() string {
 func (*MemberKeys) ProtoMessage() {}
 
 func (x *MemberKeys) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_holdfastpb_overview_proto_msgTypes[8]
+	mi := &file_internal_holdfastpb_overview_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -768,7 +853,7 @@ func (x *MemberKeys) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberKeys.ProtoReflect.Descriptor instead.
 func (*MemberKeys) Descriptor() ([]byte, []int) {
-	return file_internal_holdfastpb_overview_proto_rawDescGZIP(), []int{8}
+	return file_internal_holdfastpb_overview_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *MemberKeys) GetGiven() bool {
@@ -856,7 +941,7 @@ type ArchiveKeysRequest struct {
 
 func (x *ArchiveKeysRequest) Reset() {
 	*x = ArchiveKeysRequest{}
-	mi := &file_internal_holdfastpb_overview_proto_msgTypes[9]
+	mi := &file_internal_holdfastpb_overview_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -868,7 +953,7 @@ func (x *ArchiveKeysRequest) String() string {
 func (*ArchiveKeysRequest) ProtoMessage() {}
 
 func (x *ArchiveKeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_holdfastpb_overview_proto_msgTypes[9]
+	mi := &file_internal_holdfastpb_overview_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -881,7 +966,7 @@ func (x *ArchiveKeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ArchiveKeysRequest.ProtoReflect.Descriptor instead.
 func (*ArchiveKeysRequest) Descriptor() ([]byte, []int) {
-	return file_internal_holdfastpb_overview_proto_rawDescGZIP(), []int{9}
+	return file_internal_holdfastpb_overview_proto_rawDescGZIP(), []int{10}
 }
 
 type ArchiveKeysResponse struct {
@@ -893,7 +978,7 @@ type ArchiveKeysResponse struct {
 
 func (x *ArchiveKeysResponse) Reset() {
 	*x = ArchiveKeysResponse{}
-	mi := &file_internal_holdfastpb_overview_proto_msgTypes[10]
+	mi := &file_internal_holdfastpb_overview_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -905,7 +990,7 @@ func (x *ArchiveKeysResponse) String() string {
 func (*ArchiveKeysResponse) ProtoMessage() {}
 
 func (x *ArchiveKeysResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_holdfastpb_overview_proto_msgTypes[10]
+	mi := &file_internal_holdfastpb_overview_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -918,7 +1003,7 @@ func (x *ArchiveKeysResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ArchiveKeysResponse.ProtoReflect.Descriptor instead.
 func (*ArchiveKeysResponse) Descriptor() ([]byte, []int) {
-	return file_internal_holdfastpb_overview_proto_rawDescGZIP(), []int{10}
+	return file_internal_holdfastpb_overview_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ArchiveKeysResponse) GetLines() []*LineKeys {
@@ -941,7 +1026,7 @@ type LineKeys struct {
 
 func (x *LineKeys) Reset() {
 	*x = LineKeys{}
-	mi := &file_internal_holdfastpb_overview_proto_msgTypes[11]
+	mi := &file_internal_holdfastpb_overview_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -953,7 +1038,7 @@ func (x *LineKeys) String() string {
 func (*LineKeys) ProtoMessage() {}
 
 func (x *LineKeys) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_holdfastpb_overview_proto_msgTypes[11]
+	mi := &file_internal_holdfastpb_overview_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -966,7 +1051,7 @@ func (x *LineKeys) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LineKeys.ProtoReflect.Descriptor instead.
 func (*LineKeys) Descriptor() ([]byte, []int) {
-	return file_internal_holdfastpb_overview_proto_rawDescGZIP(), []int{11}
+	return file_internal_holdfastpb_overview_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *LineKeys) GetFolder() string {
@@ -1056,7 +1141,7 @@ const file_internal_holdfastpb_overview_proto_rawDesc = "" +
 	"\ametrics\x18\x06 \x01(\tR\ametrics\x12\x18\n" +
 	"\aunready\x18\a \x03(\tR\aunready\x12\x18\n" +
 	"\arelease\x18\b \x01(\tR\arelease\x124\n" +
-	"\adetails\x18\t \x01(\v2\x1a.holdfast.v1.MemberDetailsR\adetails\"\xd8\x03\n" +
+	"\adetails\x18\t \x01(\v2\x1a.holdfast.v1.MemberDetailsR\adetails\"\x8e\x04\n" +
 	"\rMemberDetails\x12\x1d\n" +
 	"\n" +
 	"last_index\x18\x01 \x01(\x04R\tlastIndex\x12\x1b\n" +
@@ -1073,8 +1158,20 @@ const file_internal_holdfastpb_overview_proto_rawDesc = "" +
 	"\fmarked_peers\x18\x17 \x03(\tR\vmarkedPeers\x12\x1e\n" +
 	"\n" +
 	"recoveries\x18\x18 \x01(\rR\n" +
-	"recoveries\x12!\n" +
-	"\fbackup_times\x18( \x03(\x03R\vbackupTimes\"\\\n" +
+	"recoveries\x124\n" +
+	"\ahistory\x18\x19 \x01(\v2\x1a.holdfast.v1.MemberHistoryR\ahistory\x12!\n" +
+	"\fbackup_times\x18( \x03(\x03R\vbackupTimes\"\xf3\x01\n" +
+	"\rMemberHistory\x12 \n" +
+	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\x125\n" +
+	"\x03met\x18\x02 \x03(\v2#.holdfast.v1.MemberHistory.MetEntryR\x03met\x12\x1e\n" +
+	"\n" +
+	"recoveries\x18\x03 \x03(\x04R\n" +
+	"recoveries\x12\x18\n" +
+	"\aorigins\x18\x04 \x03(\x04R\aorigins\x12\x17\n" +
+	"\ano_data\x18\x05 \x01(\bR\x06noData\x1a6\n" +
+	"\bMetEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\\\n" +
 	"\x11MemberCertificate\x12\x12\n" +
 	"\x04peer\x18\x01 \x01(\bR\x04peer\x12\x1b\n" +
 	"\tnot_after\x18\x02 \x01(\x03R\bnotAfter\x12\x16\n" +
@@ -1122,7 +1219,7 @@ func file_internal_holdfastpb_overview_proto_rawDescGZIP() []byte {
 	return file_internal_holdfastpb_overview_proto_rawDescData
 }
 
-var file_internal_holdfastpb_overview_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
+var file_internal_holdfastpb_overview_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
 var file_internal_holdfastpb_overview_proto_goTypes = []any{
 	(*OverviewRequest)(nil),         // 0: holdfast.v1.OverviewRequest
 	(*OverviewPasswordRequest)(nil), // 1: holdfast.v1.OverviewPasswordRequest
@@ -1131,38 +1228,42 @@ var file_internal_holdfastpb_overview_proto_goTypes = []any{
 	(*OverviewAlarm)(nil),           // 4: holdfast.v1.OverviewAlarm
 	(*MemberReport)(nil),            // 5: holdfast.v1.MemberReport
 	(*MemberDetails)(nil),           // 6: holdfast.v1.MemberDetails
-	(*MemberCertificate)(nil),       // 7: holdfast.v1.MemberCertificate
-	(*MemberKeys)(nil),              // 8: holdfast.v1.MemberKeys
-	(*ArchiveKeysRequest)(nil),      // 9: holdfast.v1.ArchiveKeysRequest
-	(*ArchiveKeysResponse)(nil),     // 10: holdfast.v1.ArchiveKeysResponse
-	(*LineKeys)(nil),                // 11: holdfast.v1.LineKeys
-	(*ResponseHeader)(nil),          // 12: holdfast.v1.ResponseHeader
-	(*EventsResponse)(nil),          // 13: holdfast.v1.EventsResponse
-	(*Member)(nil),                  // 14: holdfast.v1.Member
+	(*MemberHistory)(nil),           // 7: holdfast.v1.MemberHistory
+	(*MemberCertificate)(nil),       // 8: holdfast.v1.MemberCertificate
+	(*MemberKeys)(nil),              // 9: holdfast.v1.MemberKeys
+	(*ArchiveKeysRequest)(nil),      // 10: holdfast.v1.ArchiveKeysRequest
+	(*ArchiveKeysResponse)(nil),     // 11: holdfast.v1.ArchiveKeysResponse
+	(*LineKeys)(nil),                // 12: holdfast.v1.LineKeys
+	nil,                             // 13: holdfast.v1.MemberHistory.MetEntry
+	(*ResponseHeader)(nil),          // 14: holdfast.v1.ResponseHeader
+	(*EventsResponse)(nil),          // 15: holdfast.v1.EventsResponse
+	(*Member)(nil),                  // 16: holdfast.v1.Member
 }
 var file_internal_holdfastpb_overview_proto_depIdxs = []int32{
-	12, // 0: holdfast.v1.OverviewResponse.header:type_name -> holdfast.v1.ResponseHeader
+	14, // 0: holdfast.v1.OverviewResponse.header:type_name -> holdfast.v1.ResponseHeader
 	5,  // 1: holdfast.v1.OverviewResponse.members:type_name -> holdfast.v1.MemberReport
 	4,  // 2: holdfast.v1.OverviewResponse.alarms:type_name -> holdfast.v1.OverviewAlarm
-	13, // 3: holdfast.v1.OverviewResponse.incidents:type_name -> holdfast.v1.EventsResponse
+	15, // 3: holdfast.v1.OverviewResponse.incidents:type_name -> holdfast.v1.EventsResponse
 	3,  // 4: holdfast.v1.OverviewResponse.live_growth:type_name -> holdfast.v1.KeyGrowth
 	3,  // 5: holdfast.v1.OverviewResponse.stored_growth:type_name -> holdfast.v1.KeyGrowth
-	14, // 6: holdfast.v1.MemberReport.member:type_name -> holdfast.v1.Member
+	16, // 6: holdfast.v1.MemberReport.member:type_name -> holdfast.v1.Member
 	6,  // 7: holdfast.v1.MemberReport.details:type_name -> holdfast.v1.MemberDetails
-	7,  // 8: holdfast.v1.MemberDetails.certificates:type_name -> holdfast.v1.MemberCertificate
-	8,  // 9: holdfast.v1.MemberDetails.keys:type_name -> holdfast.v1.MemberKeys
-	11, // 10: holdfast.v1.ArchiveKeysResponse.lines:type_name -> holdfast.v1.LineKeys
-	0,  // 11: holdfast.v1.Overview.Get:input_type -> holdfast.v1.OverviewRequest
-	1,  // 12: holdfast.v1.Overview.GetWithoutQuorum:input_type -> holdfast.v1.OverviewPasswordRequest
-	9,  // 13: holdfast.v1.Overview.ArchiveKeys:input_type -> holdfast.v1.ArchiveKeysRequest
-	2,  // 14: holdfast.v1.Overview.Get:output_type -> holdfast.v1.OverviewResponse
-	2,  // 15: holdfast.v1.Overview.GetWithoutQuorum:output_type -> holdfast.v1.OverviewResponse
-	10, // 16: holdfast.v1.Overview.ArchiveKeys:output_type -> holdfast.v1.ArchiveKeysResponse
-	14, // [14:17] is the sub-list for method output_type
-	11, // [11:14] is the sub-list for method input_type
-	11, // [11:11] is the sub-list for extension type_name
-	11, // [11:11] is the sub-list for extension extendee
-	0,  // [0:11] is the sub-list for field type_name
+	8,  // 8: holdfast.v1.MemberDetails.certificates:type_name -> holdfast.v1.MemberCertificate
+	9,  // 9: holdfast.v1.MemberDetails.keys:type_name -> holdfast.v1.MemberKeys
+	7,  // 10: holdfast.v1.MemberDetails.history:type_name -> holdfast.v1.MemberHistory
+	13, // 11: holdfast.v1.MemberHistory.met:type_name -> holdfast.v1.MemberHistory.MetEntry
+	12, // 12: holdfast.v1.ArchiveKeysResponse.lines:type_name -> holdfast.v1.LineKeys
+	0,  // 13: holdfast.v1.Overview.Get:input_type -> holdfast.v1.OverviewRequest
+	1,  // 14: holdfast.v1.Overview.GetWithoutQuorum:input_type -> holdfast.v1.OverviewPasswordRequest
+	10, // 15: holdfast.v1.Overview.ArchiveKeys:input_type -> holdfast.v1.ArchiveKeysRequest
+	2,  // 16: holdfast.v1.Overview.Get:output_type -> holdfast.v1.OverviewResponse
+	2,  // 17: holdfast.v1.Overview.GetWithoutQuorum:output_type -> holdfast.v1.OverviewResponse
+	11, // 18: holdfast.v1.Overview.ArchiveKeys:output_type -> holdfast.v1.ArchiveKeysResponse
+	16, // [16:19] is the sub-list for method output_type
+	13, // [13:16] is the sub-list for method input_type
+	13, // [13:13] is the sub-list for extension type_name
+	13, // [13:13] is the sub-list for extension extendee
+	0,  // [0:13] is the sub-list for field type_name
 }
 
 func init() { file_internal_holdfastpb_overview_proto_init() }
@@ -1178,7 +1279,7 @@ func file_internal_holdfastpb_overview_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_internal_holdfastpb_overview_proto_rawDesc), len(file_internal_holdfastpb_overview_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   12,
+			NumMessages:   14,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

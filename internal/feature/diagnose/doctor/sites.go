@@ -1,7 +1,6 @@
 package doctor
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -41,6 +40,15 @@ const (
 		"--encryption-key if it has one. Start it, then let the others join empty: " +
 		"\"holdfast restore ARCHIVE --data-dir=DIRECTORY\"."
 	adviceOnlyObservers = "Only observers answer. If they are merely cut off, the voters still serve. "
+
+	adviceStaleObservers = "The voters may have been bootstrapped again or restored, and the only copy of the " +
+		"earlier data may be at {stale}. If the voters have merely started without their volumes, stop them, and " +
+		"start them with these. Otherwise take one of the next two steps.\n" +
+		"To keep the data of the voters, stop {stale}. Move the data there away and keep it, and start again. " +
+		"An empty member joins by itself.\n" +
+		"To keep the earlier data, stop all other members, and move their data away. Stop one observer with the " +
+		"earlier data, run \"holdfast recover\" there, and start all members. What the voters have acknowledged " +
+		"since they began anew is lost."
 
 	adviceStopOneRecovery = "keep the side whose writes matter more. Stop every member of the other side, observers " +
 		"too. Move the data of each away and keep it, and start them again. They join empty."
@@ -227,23 +235,6 @@ func (m *endpointState) recoveries() uint32 {
 	return m.details.GetRecoveries()
 }
 
-// replacedAmong reports whether one of the members has a history that a recovery has made from m's.
-//
-// The counts of recoveries tell that only within one cluster. A restore begins at 0 again, and may keep the cluster id.
-// So nothing is known if m's side was restored, and has met another side without giving way to it.
-func (m *endpointState) replacedAmong(members []*endpointState) (replaced bool) {
-	for _, other := range members {
-		switch {
-		case !other.responded() || other.cluster() != m.cluster():
-		case other.recoveries() > m.recoveries():
-			replaced = true
-		case other.recoveries() == m.recoveries() && other.wasRestored() && other.foreignPeers() != nil:
-			return false
-		}
-	}
-	return replaced
-}
-
 // reporter returns the member whose overview the facts rest on, or nil.
 func (f *facts) reporter() *endpointState { return f.stateOf(f.overview.GetHeader().GetMemberId()) }
 
@@ -261,48 +252,6 @@ func (f *facts) checkCopies(r *findingList) {
 	if len(copies) == 1 {
 		r.add("one-copy", "name", nameOf(copies[0]))
 	}
-}
-
-// checkHistories reports members that a recovery has separated, and returns whether there are any. They have the same
-// cluster id, and may not know of each other, so only a client that reaches both can tell.
-func (f *facts) checkHistories(r *findingList, members []*endpointState) bool {
-	newest := f.reporter()
-	if newest.recoveries() == 0 {
-		return false
-	}
-	var recovered, old, apart []string
-	for _, m := range members {
-		name := cmp.Or(ownReport(m.overview).GetMember().GetName(), f.nameAt(m))
-		switch {
-		case m.details == nil || m.cluster() != newest.cluster():
-		case m.recoveries() < newest.recoveries():
-			if m.replacedAmong(members) { // otherwise checkForeignPeers reports both sides
-				old = append(old, name)
-			}
-		case f.member(m.id) == nil && m.hasQuorum() && !m.lists(newest.id):
-			apart = append(apart, name)
-		default:
-			recovered = append(recovered, name)
-		}
-	}
-	sorted := func(names []string) string { return enumerate(slices.Sorted(slices.Values(names))) }
-	if old != nil {
-		r.add("old-site-runs", "recovered", sorted(recovered), "old", sorted(old))
-	}
-	if apart != nil {
-		r.add("two-recoveries", "one", f.nameAt(newest), "other", slices.Min(apart))
-	}
-	return old != nil || apart != nil
-}
-
-// lists reports whether the member's own overview has the member with an id.
-func (m *endpointState) lists(id uint64) bool {
-	for _, r := range m.overview.GetMembers() {
-		if r.GetMember().GetId() == id {
-			return true
-		}
-	}
-	return false
 }
 
 // canRecover reports whether "holdfast recover" works on a survivor, which may be nil. The releases that lack the
