@@ -1,12 +1,19 @@
 package survey
 
 import (
+	"bufio"
+	"context"
+	"fmt"
 	"io"
 	"net"
 	"net/http"
 	"net/http/httptest"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
+	"time"
+
+	"holdfast/internal/lib/throttle"
 )
 
 // A member that closes a connection at the end of its own survey is not taken for silent (V1).
@@ -22,4 +29,39 @@ func TestClosedConnectionIsNoSilence(t *testing.T) {
 	if s, err := (Client{Dial: new(net.Dialer).DialContext}).Status(t.Context(), peer.URL, longSilence); err != nil || s.Cluster != 0x51 {
 		t.Errorf("the status is %+v, %v", s, err)
 	}
+}
+
+// The limit of a status is for each round trip. A distant peer is heard, and an absent one costs the limit once.
+func TestSilenceIsPerRoundTrip(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var dials int
+		status := func(roundTrip time.Duration) error {
+			dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
+				if dials++; !throttle.Sleep(ctx, roundTrip) {
+					return nil, ctx.Err()
+				}
+				own, peer := net.Pipe()
+				go func() {
+					for requests := bufio.NewReader(peer); ; {
+						if _, err := http.ReadRequest(requests); err != nil {
+							return
+						}
+						time.Sleep(roundTrip)
+						const page = `{"cluster": "51", "member": "52"}`
+						fmt.Fprintf(peer, "HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%s", len(page), page)
+					}
+				}()
+				return own, nil
+			}
+			_, err := Client{Dial: dial}.Status(t.Context(), "http://peer:2380", shortSilence)
+			return err
+		}
+		if err := status(900 * time.Millisecond); err != nil || dials != 1 {
+			t.Errorf("a distant peer takes %d connections: %v", dials, err)
+		}
+		began := time.Now()
+		if err := status(time.Hour); err == nil || time.Since(began) != shortSilence {
+			t.Errorf("an absent peer takes %v: %v", time.Since(began), err)
+		}
+	})
 }

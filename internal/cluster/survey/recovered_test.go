@@ -1,6 +1,7 @@
 package survey
 
 import (
+	"strings"
 	"testing"
 
 	"holdfast/internal/lib/ident"
@@ -27,5 +28,40 @@ func TestWaitingMembersDoNotChooseBetweenRecoveries(t *testing.T) {
 	answers[0].Member, answers[1].Member = 2, 3
 	if v := Decide(d, s, answers); v.Action != Join || v.Leader != "d" {
 		t.Errorf("after one recovery has a majority of the list: %+v", v)
+	}
+}
+
+// Neither a plan nor an interrupted recovery goes on beside a listed member of a foreign history (V7).
+func TestRecoveryBesideForeignHistory(t *testing.T) {
+	s := Settings{URLs: urls[:1], Peers: urls[1:], Listed: true}
+	planned := with(stored(1, "a"), func(d *Directory) { d.Recovers = true })
+	interrupted := with(stored(1, "a"), func(d *Directory) { d.Plan.ID, d.Lineage = 5, d.Then(5, d.Known()) })
+	for name, change := range map[string]func(*Answer){
+		"another cluster id": func(a *Answer) { a.Cluster = 7 },
+		"the same ids":       func(a *Answer) { a.Identity = founded(100, a.From) },
+	} {
+		answers := running(false, change)[:1]
+		for _, d := range []Directory{planned, interrupted} {
+			if v := Decide(d, s, answers); v.Action != Refuse || !strings.Contains(v.Why, "another cluster answer") {
+				t.Errorf("beside %s: %+v", name, v)
+			}
+			if v := Decide(d, with(s, func(s *Settings) { s.Peers = urls[2:] }), answers); v.Action != Serve {
+				t.Errorf("beside %s at an address that is no longer listed: %+v", name, v)
+			}
+		}
+	}
+}
+
+// A stale observer has removed an earlier member with this id. Only with a quorum is it believed (V8).
+func TestRemovalByStranger(t *testing.T) {
+	s := Settings{URLs: urls[:1], Peers: []string{"b", "c", "o"}, Listed: true}
+	stranger := Answer{From: "o", Status: Status{Identity: Identity{Cluster: ours, Member: 9, Incarnation: 10},
+		Removed: []ID{idOf("a")}, Members: []Member{{ID: 9, Name: "o", IsLearner: true}, {ID: 8, Name: "a"}}}}
+	if v := Decide(stored(1, "a"), s, []Answer{stranger}); v.Action != Serve {
+		t.Errorf("beside a stranger without a quorum: %+v", v)
+	}
+	stranger.Members, stranger.Leads = []Member{{ID: 9, Name: "o"}}, 3
+	if v := Decide(stored(1, "a"), s, []Answer{stranger}); v.Action != Join {
+		t.Errorf("beside a stranger with a quorum: %+v", v)
 	}
 }

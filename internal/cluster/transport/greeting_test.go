@@ -1,0 +1,72 @@
+package transport
+
+import (
+	"errors"
+	"strings"
+	"testing"
+
+	"holdfast/internal/lib/ident"
+)
+
+func (o Outcome) word() string {
+	var words []string
+	for _, part := range []struct {
+		is   bool
+		word string
+	}{
+		{o.Records, "records"}, {o.Survey, "surveys"},
+		{errors.Is(o.Stop, ErrRemoved), "removed"}, {errors.Is(o.Stop, ErrDataLost), "lost"},
+	} {
+		if part.is {
+			words = append(words, part.word)
+		}
+	}
+	return strings.Join(words, " ")
+}
+
+// The table has what the members 1 and 2 do when 1 calls, and when 2 calls (P8, P10).
+func TestGreet(t *testing.T) {
+	type change = func(one, two *Party)
+	var (
+		stale    change = func(_, two *Party) { two.Met[1] = 99 }
+		mutual   change = func(one, _ *Party) { one.Met[2] = 98 }
+		met      change = func(one, _ *Party) { one.Met[2] = 20 }
+		removed  change = func(_, two *Party) { two.Removed = []ident.MemberID{1} }
+		restored change = func(one, _ *Party) { one.Hello.Restored = true }
+		empty    change = func(_, two *Party) { two.Hello.BeganEmpty = true }
+		outsider change = func(one, _ *Party) { one.Outsider = true }
+		recovery change = func(one, _ *Party) { one.Hello.Recovery = 5 }
+		other    change = func(one, _ *Party) { one.Identity.Cluster++ }
+	)
+	for name, c := range map[string]struct {
+		changes []change
+		want    string
+	}{
+		"a first contact":              {nil, "records/records, records/records"},
+		"a new member":                 {[]change{outsider}, "records/records, records/records"},
+		"another cluster":              {[]change{other, stale, removed}, "/, /"},
+		"lost data":                    {[]change{stale}, "lost/, records lost/"},
+		"two foundings":                {[]change{stale, mutual}, "/, /"},
+		"removed":                      {[]change{removed}, "removed/, records/records"},
+		"removed by another founding":  {[]change{removed, mutual}, "/, /lost"},
+		"a recovery":                   {[]change{recovery, stale, removed}, "surveys/surveys, surveys/surveys"},
+		"restored":                     {[]change{restored, stale}, "surveys lost/, surveys lost/"},
+		"restored, removed before":     {[]change{restored, removed}, "surveys removed/, records/records"},
+		"restored, removed afterwards": {[]change{restored, removed, met}, "removed/, records/records"},
+		"restored and empty":           {[]change{restored, empty}, "/, /"},
+		"a stale non-member":           {[]change{outsider, stale}, "surveys/, surveys/"},
+		"removed by a non-member":      {[]change{outsider, removed}, "removed/, records/records"},
+	} {
+		one := Party{Identity: ident.Identity{Cluster: 7, Member: 1, Incarnation: 10}, Met: map[ident.MemberID]uint64{}}
+		two := Party{Identity: ident.Identity{Cluster: 7, Member: 2, Incarnation: 20}, Met: map[ident.MemberID]uint64{}}
+		for _, apply := range c.changes {
+			apply(&one, &two)
+		}
+		oneCalling, twoCalled := Greet(one, two, 2)
+		twoCalling, oneCalled := Greet(two, one, 1)
+		got := oneCalling.word() + "/" + twoCalled.word() + ", " + oneCalled.word() + "/" + twoCalling.word()
+		if got != c.want {
+			t.Errorf("%s: %q, want %q", name, got, c.want)
+		}
+	}
+}
