@@ -24,7 +24,8 @@
 // When all have pledged, they create their members. So a pledge proves that a directory is older than the cluster and has
 // never held a member. That tells a slow founder, which may take its id, from an emptied one, which must be admitted.
 //
-// Use: a member calls Read and then Starter.Run. Commands call Ask and Decide. docs/dev/formats/cluster.md describes the pages.
+// Use: a member calls Read and then Starter.Run. Commands call Ask and Decide. docs/dev/histories.md describes the
+// protocol, and docs/dev/formats/cluster.md the pages.
 package survey
 
 import (

@@ -8,7 +8,7 @@ import (
 	"holdfast/internal/lib/ident"
 )
 
-// This file has every decision about a hello (P5, P8, P10). Its functions are pure. docs/dev/histories.md has the table.
+// This file has every decision about a hello (P5, P8, P10), as pure functions. docs/dev/histories.md has the table.
 
 // Party is what a member knows when it exchanges hellos.
 type Party struct {
@@ -178,7 +178,7 @@ func (p Party) conclude(h hello, w helloReply, url string) error {
 // bootstrap gives a member its old id and a new incarnation. To such a peer it looks as if it had lost its data.
 func (p Party) doubts() bool { return p.Hello.Restored || p.Outsider }
 
-// doubt returns the error for a peer's claim that would stop this member. That is the claim itself, unless it is doubted.
+// doubt returns the error for a peer's claim that would stop this member: the claim itself, unless it is doubted.
 func (p Party) doubt(peer ident.MemberID, claim error) error {
 	switch {
 	case !p.doubts():
