@@ -120,8 +120,11 @@ func (m *Member) watchForOtherClusters(ctx context.Context) {
 			s.Peers, _ = m.place.list.URLs() // the last good list will do
 		}
 		own := survey.StatusOf(m.node, m.transport.Met)
-		others := survey.OtherClusters(ctx, m.surveyClient(), own, s)
-		m.stopIfReplaced(others...)
+		others, dropped := survey.OtherClusters(ctx, m.surveyClient(), own, s)
+		if m.stopIfReplaced(others...); dropped {
+			m.node.Fail(fmt.Errorf("%w before it had received any data", ErrRemoved))
+			return
+		}
 		urls := m.rivals.urls(m.omitsRival)
 		for _, a := range others {
 			urls = append(urls, a.From)

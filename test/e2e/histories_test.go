@@ -144,22 +144,43 @@ func TestRecoveryBesideRestoredSiteIntegration(t *testing.T) {
 	}, 70, 300)
 }
 
+// admitAndLose empties a member, and ends the main site when that member is admitted but has met nobody. It runs on.
+func (s *twoSites) admitAndLose(newcomer *launch.Member) {
+	s.empty(newcomer)
+	listens := newcomer.Peer
+	newcomer.Peer = servertest.FreeAddress(s.t) // nobody reaches it, because its relay leads to the old port
+	s.check(newcomer.Start())
+	s.awaitLog(newcomer, "initialized a member that joins an existing cluster")
+	for _, m := range s.east {
+		m.Kill()
+	}
+	newcomer.Peer = listens
+	s.check(newcomer.Start())
+}
+
+// A newcomer without data joins the cluster that was restored meanwhile.
+func TestNewcomerOfRestoredClusterIntegration(t *testing.T) {
+	atDistances(t, 3, 0, func(s *twoSites) {
+		restored, newcomer := s.east[0], s.east[2]
+		s.backups = s.t.TempDir()
+		s.backUp(restored)
+		s.admitAndLose(newcomer)
+		cut := s.cutBetween(s.east[:1], s.east[2:]) // a restored member would not begin beside it
+		s.empty(restored)
+		mustPrint(s.t, servertest.Run(s.t, "", "restore", s.backups, "--data-dir", restored.Dir), 0)
+		s.check(restored.Start())
+		s.put(restored, "/app/restored")
+		s.check(cut.Heal())
+		s.awaitKey("/app/restored", newcomer)
+	}, 70)
+}
+
 // A member that was admitted just before the loss has met nobody. It rejoins, and lets the main site rejoin.
 func TestNewcomerOfLostSiteIntegration(t *testing.T) {
 	atDistances(t, 3, 1, func(s *twoSites) {
 		newcomer := s.east[2]
 		cut := s.cutBetween(s.east, s.west)
-		// Nobody reaches the newcomer, whose relay leads to the old port. It can still ask for its admission.
-		s.empty(newcomer)
-		listens := newcomer.Peer
-		newcomer.Peer = servertest.FreeAddress(s.t)
-		s.check(newcomer.Start())
-		s.awaitLog(newcomer, "initialized a member that joins an existing cluster")
-		for _, m := range s.east {
-			m.Kill()
-		}
-		newcomer.Peer = listens
-		s.check(newcomer.Start())
+		s.admitAndLose(newcomer)
 		s.takeOver(s.west[0], "/app/recovered")
 		s.check(cut.Heal())
 		s.start(s.east[:2])

@@ -61,7 +61,7 @@ func Decide(d Directory, s Settings, answers []Answer) (v Verdict) {
 	answers = d.withoutReplaced(answers)
 	withData := s.withData(answers)
 	sameCluster := filter(withData, func(a Answer) bool { return !a.Etcd && together(d.Identity, a.Identity) })
-	removed := d.Removed || slices.ContainsFunc(sameCluster, func(a Answer) bool {
+	removed := d.Removed || isDropped(d.Identity, answers) || slices.ContainsFunc(sameCluster, func(a Answer) bool {
 		return slices.Contains(a.Removed, d.Member) && !d.disregards(a, withData)
 	})
 	switch obstacle := d.planObstacle(s, answers); {

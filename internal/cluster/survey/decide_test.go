@@ -277,3 +277,29 @@ func TestStartingTogether(t *testing.T) {
 		t.Errorf("two members that were forced apart: %+v", v)
 	}
 }
+
+// A newcomer without data asks for a new admission if no leader has it as a member. One with data never does that.
+func TestDroppedNewcomer(t *testing.T) {
+	s := Settings{URLs: urls[:1], Peers: urls[1:], Listed: true}
+	newcomer := Directory{Identity: Identity{Cluster: ours, Member: 9, Incarnation: 10, NoData: true}}
+	hasIt := func(a *Answer) { a.Members = append(a.Members, Member{ID: 9, IsLearner: true}) }
+	secondLeader := with(running(true, hasIt), func(all *[]Answer) { (*all)[1].Cluster, (*all)[1].Leads = 7, 1 })
+	for name, c := range map[string]struct {
+		answers []Answer
+		want    Action
+	}{
+		"its leader":              {running(true, hasIt), Serve},
+		"its leader and another":  {secondLeader, Serve},
+		"followers that lag":      {running(false, nil), Serve},
+		"a leader without it":     {running(true, nil), Join},
+		"the leader of a restore": {running(true, func(a *Answer) { a.Cluster = 7 }), Join},
+		"nobody":                  {running(false, silent), Serve},
+	} {
+		if v := Decide(newcomer, s, c.answers); v.Action != c.want {
+			t.Errorf("beside %s: %+v", name, v)
+		}
+		if v := Decide(with(newcomer, func(d *Directory) { d.NoData = false }), s, c.answers); v.Action != Serve {
+			t.Errorf("with data beside %s: %+v", name, v)
+		}
+	}
+}

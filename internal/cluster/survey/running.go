@@ -12,14 +12,31 @@ import (
 // OtherClusters returns the answers of another history at the peer URLs in the settings of a running member. It asks
 // only those that belong to none of its own members, because the transport checks these. --initial-cluster may be long
 // out of date, so it counts only for a member that is alone, and only if the other cluster has a member at its URL.
-func OtherClusters(ctx context.Context, network Network, own Status, s Settings) []Answer {
+//
+// dropped says that this listed member has no data and will get none, so it must stop and ask for a new admission.
+func OtherClusters(ctx context.Context, network Network, own Status, s Settings) (others []Answer, dropped bool) {
 	if !s.Listed && len(own.Members) > 1 {
-		return nil
+		return nil, false
 	}
 	strangers := filter(without(s.Peers, s.URLs), func(url string) bool { return !own.hasMemberAt(url) })
-	return filter(askMore(ctx, network, longSilence, nil, strangers), func(a Answer) bool {
+	answers := askMore(ctx, network, longSilence, nil, strangers)
+	others = filter(answers, func(a Answer) bool {
 		return a.runs() && !together(own.Identity, a.Identity) && (s.Listed || a.hasMemberAt(s.URLs...))
 	})
+	return others, s.Listed && isDropped(own.Identity, answers)
+}
+
+// isDropped reports whether a newcomer without data waits in vain, because there is a leader, and none has it as a
+// member. It was removed, or its cluster was restored. No hello tells it so, because it knows nobody to call.
+//
+// Its admission was committed before it got its id, so only a leader that is behind or about to step down can be wrong.
+// That costs a second admission, and no data.
+func isDropped(own Identity, answers []Answer) bool {
+	leaders := filter(answers, func(a Answer) bool {
+		return a.runs() && a.Leads != 0 && ident.Relate(own, a.Identity) != ident.Replaces
+	})
+	hasIt := func(a Answer) bool { return together(own, a.Identity) && a.member(own.Member) != nil }
+	return own.NoData && len(leaders) > 0 && !slices.ContainsFunc(leaders, hasIt)
 }
 
 func (s *Status) hasMemberAt(urls ...string) bool {

@@ -35,11 +35,14 @@ func (l *life) watchForOtherClusters(ctx context.Context) {
 		}
 		list, _ := l.host.readList()
 		s := survey.Settings{URLs: []string{l.host.peerURL()}, Peers: list.URLs, Listed: true}
-		others := survey.OtherClusters(ctx, peerPages{l: l}, l.status(), s)
+		others, dropped := survey.OtherClusters(ctx, peerPages{l: l}, l.status(), s)
 		if len(others) > 0 {
 			l.host.w.count("other clusters seen by " + l.host.name)
 		}
-		l.stopIfReplaced(others...)
+		if l.stopIfReplaced(others...); dropped && l.listens() {
+			l.fail(node.ErrRemoved)
+			l.handler().Fail(node.ErrRemoved)
+		}
 	}
 }
 
