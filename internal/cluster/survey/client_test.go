@@ -26,7 +26,8 @@ func TestClosedConnectionIsNoSilence(t *testing.T) {
 		_, _ = io.WriteString(w, `{"cluster": "51"}`)
 	}))
 	defer peer.Close()
-	if s, err := (Client{Dial: new(net.Dialer).DialContext}).Status(t.Context(), peer.URL, longSilence); err != nil || s.Cluster != 0x51 {
+	client := Client{Dial: new(net.Dialer).DialContext}
+	if s, err := client.Status(t.Context(), peer.URL, longSilence); err != nil || s.Cluster != 0x51 {
 		t.Errorf("the status is %+v, %v", s, err)
 	}
 }

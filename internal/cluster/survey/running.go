@@ -21,7 +21,9 @@ func OtherClusters(ctx context.Context, network Network, own Status, s Settings)
 	strangers := filter(without(s.Peers, s.URLs), func(url string) bool { return !own.hasMemberAt(url) })
 	answers := askMore(ctx, network, longSilence, nil, strangers)
 	others = filter(answers, func(a Answer) bool {
-		return a.runs() && !together(own.Identity, a.Identity) && (s.Listed || a.hasMemberAt(s.URLs...))
+		// --force-new-cluster leaves no trace in a history. Two members that were forced apart both lead.
+		separate := !together(own.Identity, a.Identity) || own.Leads != 0 && a.Leads != 0 && a.Member != own.Member
+		return a.runs() && separate && (s.Listed || a.hasMemberAt(s.URLs...))
 	})
 	return others, s.Listed && isDropped(own.Identity, answers)
 }

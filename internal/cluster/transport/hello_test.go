@@ -76,7 +76,8 @@ func TestRefusals(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := concludeAlone(future, w); !errors.Is(err, ErrVersion) || !strings.Contains(err.Error(), "speaks 1 to 1, this one 8 to 9") {
+	err = concludeAlone(future, w)
+	if !errors.Is(err, ErrVersion) || !strings.Contains(err.Error(), "speaks 1 to 1, this one 8 to 9") {
 		t.Error(err)
 	}
 	if len(a.all()) != 0 {
