@@ -99,6 +99,8 @@ func (m *Member) report(ctx context.Context) ([]byte, error) {
 	if state.Leader == 0 {
 		d.LeaderlessNanoseconds = int64(time.Since(state.Leaderless))
 	}
+	configuration := m.node.Replica.Machine().ConfState()
+	d.Voters, d.OutgoingVoters = configuration.GetVoters(), configuration.GetVotersOutgoing()
 	d.Certificates = m.shownCertificates()
 	m.reportList(d)
 	backups, _ := m.record.Backups()

@@ -545,9 +545,13 @@ type MemberDetails struct {
 	MarkedPeers           []string               `protobuf:"bytes,23,rep,name=marked_peers,json=markedPeers,proto3" json:"marked_peers,omitempty"`          // those of peers that are marked as observers
 	Recoveries            uint32                 `protobuf:"varint,24,opt,name=recoveries,proto3" json:"recoveries,omitempty"`                              // how often "holdfast recover" has replaced the history that it has
 	History               *MemberHistory         `protobuf:"bytes,25,opt,name=history,proto3" json:"history,omitempty"`                                     // releases up to 0.6.0 leave it out
-	BackupTimes           []int64                `protobuf:"varint,40,rep,packed,name=backup_times,json=backupTimes,proto3" json:"backup_times,omitempty"`  // of the last backups that were confirmed to it, in seconds since 1970
-	unknownFields         protoimpl.UnknownFields
-	sizeCache             protoimpl.SizeCache
+	// The voters of the configuration that it has applied. The outgoing ones are the other half of a joint configuration.
+	// Releases up to 0.6.0 tell neither.
+	Voters         []uint64 `protobuf:"varint,6,rep,packed,name=voters,proto3" json:"voters,omitempty"`
+	OutgoingVoters []uint64 `protobuf:"varint,7,rep,packed,name=outgoing_voters,json=outgoingVoters,proto3" json:"outgoing_voters,omitempty"`
+	BackupTimes    []int64  `protobuf:"varint,40,rep,packed,name=backup_times,json=backupTimes,proto3" json:"backup_times,omitempty"` // of the last backups that were confirmed to it, in seconds since 1970
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *MemberDetails) Reset() {
@@ -660,6 +664,20 @@ func (x *MemberDetails) GetRecoveries() uint32 {
 func (x *MemberDetails) GetHistory() *MemberHistory {
 	if x != nil {
 		return x.History
+	}
+	return nil
+}
+
+func (x *MemberDetails) GetVoters() []uint64 {
+	if x != nil {
+		return x.Voters
+	}
+	return nil
+}
+
+func (x *MemberDetails) GetOutgoingVoters() []uint64 {
+	if x != nil {
+		return x.OutgoingVoters
 	}
 	return nil
 }
@@ -1141,7 +1159,7 @@ const file_internal_holdfastpb_overview_proto_rawDesc = "" +
 	"\ametrics\x18\x06 \x01(\tR\ametrics\x12\x18\n" +
 	"\aunready\x18\a \x03(\tR\aunready\x12\x18\n" +
 	"\arelease\x18\b \x01(\tR\arelease\x124\n" +
-	"\adetails\x18\t \x01(\v2\x1a.holdfast.v1.MemberDetailsR\adetails\"\x8e\x04\n" +
+	"\adetails\x18\t \x01(\v2\x1a.holdfast.v1.MemberDetailsR\adetails\"\xcf\x04\n" +
 	"\rMemberDetails\x12\x1d\n" +
 	"\n" +
 	"last_index\x18\x01 \x01(\x04R\tlastIndex\x12\x1b\n" +
@@ -1159,7 +1177,9 @@ const file_internal_holdfastpb_overview_proto_rawDesc = "" +
 	"\n" +
 	"recoveries\x18\x18 \x01(\rR\n" +
 	"recoveries\x124\n" +
-	"\ahistory\x18\x19 \x01(\v2\x1a.holdfast.v1.MemberHistoryR\ahistory\x12!\n" +
+	"\ahistory\x18\x19 \x01(\v2\x1a.holdfast.v1.MemberHistoryR\ahistory\x12\x16\n" +
+	"\x06voters\x18\x06 \x03(\x04R\x06voters\x12'\n" +
+	"\x0foutgoing_voters\x18\a \x03(\x04R\x0eoutgoingVoters\x12!\n" +
 	"\fbackup_times\x18( \x03(\x03R\vbackupTimes\"\xf3\x01\n" +
 	"\rMemberHistory\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\x125\n" +

@@ -21,8 +21,10 @@ import (
 	"holdfast/internal/cli/connect"
 	"holdfast/internal/cli/output"
 	"holdfast/internal/cli/terminal"
+	"holdfast/internal/cluster/quorum"
 	"holdfast/internal/feature/diagnose/doctor"
 	"holdfast/internal/holdfastpb"
+	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/shell"
 	"holdfast/internal/lib/throttle"
 	"holdfast/internal/state/command"
@@ -36,8 +38,8 @@ func memberRolesCommand(f *connect.Program) *cobra.Command {
 		Long: `Show or change the roles of the members. An observer serves all requests, but does not vote.
 
 A change needs a quorum, and loses no write. It first promotes the new voters, once they keep up with the leader. Then
-it moves leadership to one of the voters, and makes the others observers. The command may be stopped and run again at
-any moment.`,
+it moves leadership to one of the voters, and makes the others observers. It succeeds once the new voters can serve
+without the others. The command may be stopped and run again at any moment.`,
 		Example: "  member roles --voters=west1,west2,west3",
 		Args:    cmdline.Args(cobra.NoArgs, "member roles takes only flags, such as --voters=NAME,NAME,NAME"),
 	}
@@ -87,9 +89,16 @@ func (r *roleChange) run(ctx context.Context) ([]*holdfastpb.Member, error) {
 		var steps []*holdfastpb.Step
 		members, err := readRoles(ctx, client, r.connector.Timeout)
 		if err == nil {
-			if steps, err = r.nextSteps(members); err != nil || len(steps) == 0 {
+			if steps, err = r.nextSteps(members); err != nil || r.voters == nil && r.observers == nil {
 				return members, err
 			}
+		}
+		if err == nil && len(steps) == 0 {
+			begun = true // an earlier run may have taken the last step
+			if err = r.checkVotersAlone(ctx, client, members); err == nil {
+				return members, nil
+			}
+		} else if err == nil {
 			if !begun {
 				if err := r.checkRoom(ctx, client, steps); err != nil {
 					return nil, err
@@ -123,9 +132,7 @@ func (r *roleChange) checkRoom(ctx context.Context, client *clientv3.Client, ste
 	if steps[0].Operation != holdfastpb.Operation_MAKE_VOTER {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, r.connector.Timeout+reportTimeout)
-	defer cancel()
-	overview, _ := holdfastpb.NewOverviewClient(client.ActiveConnection()).Get(ctx, &holdfastpb.OverviewRequest{})
+	overview, _ := r.readOverview(ctx, client)
 	for _, report := range overview.GetMembers() {
 		if why := doctor.ObstacleToVote(report); why != "" && hasStep(steps, report.GetMember()) {
 			return &cmdline.Error{Code: cmdline.ExitFailed,
@@ -134,6 +141,50 @@ func (r *roleChange) checkRoom(ctx context.Context, client *clientv3.Client, ste
 		}
 	}
 	return nil
+}
+
+func (r *roleChange) readOverview(ctx context.Context, client *clientv3.Client) (*holdfastpb.OverviewResponse, error) {
+	ctx, cancel := context.WithTimeout(ctx, r.connector.Timeout+reportTimeout)
+	defer cancel()
+	overview, err := holdfastpb.NewOverviewClient(client.ActiveConnection()).Get(ctx, &holdfastpb.OverviewRequest{})
+	return overview, rpctypes.Error(err)
+}
+
+var errFormerVotersNeeded = errors.New("the new voters still need the former ones")
+
+// checkVotersAlone returns nil if the voters among members need no other member. The members have their new roles as
+// soon as a joint configuration begins, so the roles do not show that.
+func (r *roleChange) checkVotersAlone(
+	ctx context.Context, client *clientv3.Client, members []*holdfastpb.Member,
+) error {
+	overview, err := r.readOverview(ctx, client)
+	if err == nil && !votersServeAlone(members, overview.Members) {
+		return errFormerVotersNeeded
+	}
+	return err
+}
+
+// votersServeAlone reports whether a majority of the voters has applied the configuration that has only them. The
+// leader's word is not enough: a voter that has not learned of the end of a joint configuration still waits for the
+// votes of the outgoing half. Members of releases up to 0.6.0 tell no configuration, and are only counted.
+func votersServeAlone(members []*holdfastpb.Member, reports []*holdfastpb.MemberReport) bool {
+	var ids []uint64
+	for _, m := range members {
+		if !m.IsLearner {
+			ids = append(ids, m.Id)
+		}
+	}
+	slices.Sort(ids)
+	var views []quorum.View
+	for _, report := range reports {
+		d := report.GetDetails()
+		applied := len(d.GetOutgoingVoters()) == 0 && slices.Equal(slices.Sorted(slices.Values(d.GetVoters())), ids)
+		if older := d != nil && len(d.Voters) == 0; applied || older {
+			id := ident.MemberID(report.GetMember().GetId())
+			views = append(views, quorum.View{Member: id, Voters: quorum.VotersOf(ids, nil)})
+		}
+	}
+	return quorum.Judge(views).Majority
 }
 
 func hasStep(steps []*holdfastpb.Step, m *holdfastpb.Member) bool {
@@ -156,6 +207,8 @@ func namesIn(steps []*holdfastpb.Step, members []*holdfastpb.Member) string {
 // does not help.
 func awaitedFor(err error, names string) string {
 	switch code := status.Code(err); {
+	case errors.Is(err, errFormerVotersNeeded):
+		return "until the new voters have applied the change, and no longer need the former ones"
 	case errors.Is(err, rpctypes.ErrMemberLearnerNotReady):
 		return "until each new voter (" + names + ") runs and keeps up with the leader, as \"holdfast status\" shows"
 	case errors.Is(err, rpctypes.ErrUnhealthy), errors.Is(err, rpctypes.ErrMemberNotEnoughStarted):

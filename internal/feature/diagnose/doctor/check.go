@@ -10,6 +10,7 @@ import (
 
 	"github.com/dustin/go-humanize/english"
 
+	"holdfast/internal/cluster/quorum"
 	"holdfast/internal/lib/shell"
 )
 
@@ -103,12 +104,12 @@ func (f *facts) checkQuorum(r *findingList) {
 		}
 	}
 	voters, missing := f.votes()
-	if answering, quorum := voters-len(missing), voters/2+1; answering < quorum && !f.hasQuorum() && voters > 0 {
+	if answering := voters - len(missing); voters > 0 && !f.judgeQuorum().MayServe() {
 		count := fmt.Sprint(answering)
 		if answering > 0 {
 			count = "Only " + count
 		}
-		needed := english.Plural(quorum, "is", "are")
+		needed := english.Plural(quorum.Needed(voters), "is", "are")
 		f.addNoQuorum(r, "no-quorum", "answering", count, "voters", fmt.Sprint(voters), "quorum", needed)
 	}
 }
@@ -133,7 +134,7 @@ func (f *facts) compareMembers(r *findingList, members []*endpointState) {
 	if hashes, text := groupBy(hashed, func(m *endpointState) string { return fmt.Sprintf("%08x", m.hash.Hash) }); len(hashes) > 1 {
 		r.add("hash-differs", "revision", fmt.Sprint(f.hashRev), "hashes", text)
 	}
-	if voters, _ := f.votes(); voters > 0 && voters%2 == 0 {
+	if voters, _ := f.votes(); voters > 0 && voters%2 == 0 && !f.voters().Joint() {
 		r.add("even-voters", "voters", fmt.Sprint(voters), "fewer", fmt.Sprint(voters-1))
 	}
 	checkMachineVersion(r, members)

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"holdfast/internal/cluster/health"
+	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/shell"
 )
 
@@ -73,12 +74,12 @@ func (f *facts) checkHealth(r *findingList, members []*endpointState) {
 
 // writesStall reports whether the voters that run are a majority only together with some whose log has stalled.
 func (f *facts) writesStall() bool {
-	voters, missing := f.votes()
-	stalled := 0
-	for _, m := range f.members {
-		if at := f.stateOf(m.ID); !m.IsLearner && at != nil && (at.fault() == health.LogStalled || at.fault() == health.LoopStalled || at.fault() == health.DiskFull) {
-			stalled++
-		}
+	stalls := func(id ident.MemberID) bool {
+		at := f.stateOf(uint64(id))
+		stalling := []health.Fault{health.LogStalled, health.LoopStalled, health.DiskFull}
+		return at != nil && slices.Contains(stalling, at.fault())
 	}
-	return stalled > 0 && voters-len(missing)-stalled <= voters/2
+	works := func(id ident.MemberID) bool { return f.isUp(id) && !stalls(id) }
+	voters := f.voters()
+	return slices.ContainsFunc(slices.Concat(voters.Incoming, voters.Outgoing), stalls) && voters.Spare(works) < 0
 }

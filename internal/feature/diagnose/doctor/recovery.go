@@ -9,6 +9,7 @@ import (
 	"github.com/dustin/go-humanize/english"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"holdfast/internal/cluster/quorum"
 	"holdfast/internal/lib/shell"
 )
 
@@ -116,23 +117,6 @@ func (f *facts) nameAt(m *endpointState) string {
 	return m.endpoint
 }
 
-// votes returns how many voting members there are, and the sorted names of those that are not known to run.
-func (f *facts) votes() (voters int, missing []string) {
-	for _, m := range f.members {
-		if m.IsLearner {
-			continue
-		}
-		if voters++; !f.runs(m) {
-			missing = append(missing, nameOf(m))
-		}
-	}
-	slices.Sort(missing)
-	return voters, missing
-}
-
-// hasQuorum reports whether any member has a quorum.
-func (f *facts) hasQuorum() bool { return slices.ContainsFunc(f.endpoints, (*endpointState).hasQuorum) }
-
 // enumerate returns "a", "a and b", or "a, b and c".
 func enumerate(words []string) string { return english.WordSeries(words, "and") }
 
@@ -186,6 +170,9 @@ func (f *facts) addNoQuorum(r *findingList, id string, pairs ...string) {
 	if best != nil && len(f.withoutObservers(f.responding())) == 0 {
 		advice = adviceOnlyObservers + advice
 	}
+	if f.voters().Joint() {
+		advice = adviceJoint + advice
+	}
 	_, missing := f.votes()
 	r.addAdvised(id, advice, append(pairs, "missing", cmp.Or(enumerate(missing), "the other members"), "highest", highest)...)
 }
@@ -196,7 +183,8 @@ func (f *facts) addNoQuorum(r *findingList, id string, pairs ...string) {
 func (f *facts) quarantineBlocksElection() bool {
 	voters, missing := f.votes()
 	running := slices.DeleteFunc(f.responding(), func(m *endpointState) bool { return m.status.IsLearner || m.details == nil })
-	if f.hasQuorum() || len(missing) == 0 || len(running) != voters/2+1 || len(running) != voters-len(missing) {
+	bareMajority := len(running) == quorum.Needed(voters) && len(running) == voters-len(missing)
+	if f.hasQuorum() || len(missing) == 0 || !bareMajority {
 		return false
 	}
 	return slices.ContainsFunc(running, func(damaged *endpointState) bool {

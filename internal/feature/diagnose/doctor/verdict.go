@@ -139,7 +139,7 @@ func (r *findingList) find(id string) (found *Finding) {
 func (f *facts) describeVotes() string {
 	voters, missing := f.votes()
 	running := voters - len(missing)
-	spare := running - (voters/2 + 1)
+	spare := f.voters().Spare(f.isUp)
 	switch {
 	case voters == 0:
 		return ""

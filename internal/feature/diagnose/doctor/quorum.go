@@ -1,0 +1,61 @@
+package doctor
+
+import (
+	"slices"
+
+	"holdfast/internal/cluster/quorum"
+	"holdfast/internal/lib/ident"
+)
+
+const adviceJoint = "A change of the voters has not finished, so a majority of the former voters is needed too. "
+
+// voters returns the configuration of the adopted view. In a joint one, the list of members already has the new roles.
+func (f *facts) voters() (v quorum.Voters) {
+	if d := ownReport(f.overview).GetDetails(); len(d.GetOutgoingVoters()) > 0 {
+		return quorum.VotersOf(d.Voters, d.OutgoingVoters)
+	}
+	for _, m := range f.members {
+		if !m.IsLearner {
+			v.Incoming = append(v.Incoming, ident.MemberID(m.ID))
+		}
+	}
+	return v
+}
+
+// isUp reports whether the member with an id is known to run.
+func (f *facts) isUp(id ident.MemberID) bool {
+	m := f.member(uint64(id))
+	return m != nil && f.runs(m)
+}
+
+// judgeQuorum says whether anybody has a working quorum. All members are judged by the adopted view, so that the
+// verdict agrees with the numbers in the findings.
+func (f *facts) judgeQuorum() quorum.Verdict {
+	views, voters := []quorum.View{{Led: f.hasQuorum()}}, f.voters()
+	for _, m := range f.members {
+		if f.runs(m) {
+			views = append(views, quorum.View{Member: ident.MemberID(m.ID), Voters: voters})
+		}
+	}
+	return quorum.Judge(views)
+}
+
+// votes returns how many voting members there are, and the sorted names of those that are not known to run. In a joint
+// configuration it counts the half that can spare fewer.
+func (f *facts) votes() (voters int, missing []string) {
+	all := f.voters()
+	half := quorum.Voters{Incoming: all.Incoming}
+	if all.Spare(f.isUp) < half.Spare(f.isUp) {
+		half.Incoming = all.Outgoing
+	}
+	for _, m := range f.members {
+		if half.Has(ident.MemberID(m.ID)) && !f.runs(m) {
+			missing = append(missing, nameOf(m))
+		}
+	}
+	slices.Sort(missing)
+	return len(half.Incoming), missing
+}
+
+// hasQuorum reports whether any member has a leader that confirms its reads.
+func (f *facts) hasQuorum() bool { return slices.ContainsFunc(f.endpoints, (*endpointState).hasQuorum) }
