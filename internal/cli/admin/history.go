@@ -171,11 +171,13 @@ func (p *archiveHistory) link(ctx context.Context, timeline *archive.Timeline) (
 	if earlier == nil || s.Revision == mvcc.FirstRevision {
 		return link, nil
 	}
-	shared := min(s.Revision, earlier.Last)
-	if earlier.Cluster != s.Cluster {
-		if shared, err = timeline.RestoredRevision(ctx); err != nil {
-			return link, err
-		}
+	shared, err := timeline.RestoredRevision(ctx)
+	if err != nil {
+		return link, err
+	}
+	// A recovery keeps the cluster id, but records the revision like a restore. The old site may have written on.
+	if shared == 0 && earlier.Cluster == s.Cluster {
+		shared = min(s.Revision, earlier.Last)
 	}
 	if shared == 0 {
 		link.Advice = "the archive does not show to which revision the cluster was restored; --from=" +

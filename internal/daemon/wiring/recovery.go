@@ -11,6 +11,7 @@ import (
 
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/cluster/survey"
+	"holdfast/internal/feature/recovery/archive"
 	"holdfast/internal/feature/recovery/archiver"
 	"holdfast/internal/feature/recovery/takeover"
 	"holdfast/internal/lib/event"
@@ -98,7 +99,7 @@ func (m *Member) completeRecovery() error {
 		}
 		m.marks.Lineage = lineage
 	}
-	if err := archiver.MarkRecovered(m.db, plan.From); err != nil {
+	if err := archiver.MarkRecovered(m.db, archive.Jump{From: plan.From, To: plan.To}); err != nil {
 		return err
 	}
 	// A version applies from the next entry on, so the two commands need two entries.

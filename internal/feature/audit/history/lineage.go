@@ -19,6 +19,7 @@ type Link struct {
 	Origin archive.Origin    // of the timeline itself
 	Parent *archive.Timeline // nil if the history does not continue
 	Shared ident.Revision    // the last revision of Parent that the cluster has had
+	Jump   archive.Jump      // of the recovery that has begun the timeline; zero if none is recorded
 	Advice string            // without a Parent: where the user may find the earlier history
 }
 
@@ -70,10 +71,11 @@ func (l *Link) explain(err error) error {
 }
 
 // adjoins reports whether no change lies between the shared revision and first, the revision from which on an answer is
-// complete. The revisions that a restore has skipped are no changes. Their number is not recorded, so an unusual one
-// counts as a gap.
+// complete. The revisions that a recovery or a restore has skipped are no changes. A restore does not record their
+// number, so an unusual one counts as a gap.
 func (l *Link) adjoins(first ident.Revision) bool {
-	return first <= l.Origin.Revision+1 && (first-1-l.Shared)%archive.DefaultRevisionBump == 0
+	jumped := l.Jump == archive.Jump{From: l.Shared, To: first - 1}
+	return first <= l.Origin.Revision+1 && (jumped || (first-1-l.Shared)%archive.DefaultRevisionBump == 0)
 }
 
 // lineage is the way of one request back through the timelines.
@@ -89,7 +91,11 @@ func (l *lineage) link(ctx context.Context) (Link, error) {
 	if slices.Contains(l.passed, l.timeline.Folder) {
 		return Link{}, errors.New("a timeline of the archive descends from itself; were folders renamed?")
 	}
-	return l.links(ctx, l.timeline)
+	link, err := l.links(ctx, l.timeline)
+	if err == nil && link.Parent != nil {
+		link.Jump, err = l.timeline.ReadJump(ctx)
+	}
+	return link, err
 }
 
 // follow moves on to the parent of a link.

@@ -26,6 +26,7 @@ type Summary struct {
 
 	guessed bool // the timeline has no record of its origin
 	setBack bool // it ends before it began, so Began may be from a clock that was ahead
+	jump    Jump // read only if no parent is recorded
 	listed  *listing
 }
 
@@ -105,6 +106,9 @@ func (s *Summary) findOrigin(ctx context.Context, tl *Timeline, files []File) (e
 	if s.guessed = IsUnusable(err); s.guessed {
 		s.Origin, err = tl.guessOrigin(ctx, files)
 	}
+	if err == nil && s.Parent == "" && s.Revision > DefaultRevisionBump {
+		s.jump, err = tl.ReadJump(ctx)
+	}
 	return err
 }
 
@@ -146,14 +150,18 @@ func BumpAbove(restored, highest ident.Revision) int64 {
 
 // descendsFrom reports whether s began with the data of an earlier timeline, or with that of its parent. If no parent is
 // recorded, the revisions tell: a restore adds a multiple of DefaultRevisionBump to a revision that the earlier timeline had
-// (or nearly had). A timeline without any record of its origin also counts if it has the same cluster id.
+// (or nearly had), and a recovery records that revision. A timeline without any record of its origin also counts if it
+// has the same cluster id.
 func (s *Summary) descendsFrom(earlier *Summary) bool {
 	if s.Parent != "" {
 		return s.Parent == earlier.Timeline.Folder || s.Parent == earlier.Parent
 	}
 	distance := s.Revision - earlier.Revision
-	bumped := distance >= DefaultRevisionBump && distance%DefaultRevisionBump <= earlier.Last-earlier.Revision+DefaultRevisionBump/1000
-	return bumped || s.guessed && s.Cluster != 0 && s.Cluster == earlier.Cluster
+	reach := earlier.Last - earlier.Revision + DefaultRevisionBump/1000
+	bumped := distance >= DefaultRevisionBump && distance%DefaultRevisionBump <= reach
+	jumped := s.jump.From >= earlier.Revision && s.jump.From-earlier.Revision <= reach
+	sameCluster := s.Cluster != 0 && s.Cluster == earlier.Cluster
+	return bumped || sameCluster && (jumped || s.guessed)
 }
 
 // Related returns, in order, all[one] and the timelines that are linked to it by descent, directly or through others.

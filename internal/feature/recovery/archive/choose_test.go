@@ -19,6 +19,14 @@ func TestChooseAfterRecovery(t *testing.T) {
 	if s, err := Choose([]Summary{old, recovered}, "", RecoveryTarget{}); s.Timeline.Folder != "recovered" {
 		t.Errorf("the choice is %v, %v", s, err)
 	}
+	// A survivor that has never seen the old timeline records no parent. Then only its jump links the two.
+	for from, want := range map[ident.Revision]string{5: "orphan", 0: "", DefaultRevisionBump / 2: ""} {
+		orphan := timeline("orphan", "", 3_156_400_012_350, 3, 4)
+		orphan.jump = Jump{From: from, To: orphan.Revision}
+		if s, err := Choose([]Summary{old, orphan}, "", RecoveryTarget{}); s.Timeline.Folder != want {
+			t.Errorf("with a jump from %d the choice is %v, %v", from, s, err)
+		}
+	}
 	for name, all := range map[string][]Summary{
 		"it continues its timeline": {timeline("old", "", 1, 1, 5), recovered},
 		"it begins another":         {old, recovered, timeline("again", "old", 10, 5, 6)},

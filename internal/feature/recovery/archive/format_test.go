@@ -222,3 +222,27 @@ func TestRestoredRevisionFormat(t *testing.T) {
 		t.Errorf("%x is written, and read as %d, %v", written, revision, err)
 	}
 }
+
+// The object "jump" of version 1 is read, and written with the same bytes. A missing or damaged one is no jump.
+func TestJumpFormat(t *testing.T) {
+	golden, err := os.ReadFile("testdata/v1/jump")
+	check(t, err)
+	ctx, want := t.Context(), Jump{From: 26, To: 3_156_000_012_350}
+	tl := Timeline{ObjectStore: objstore.Directory(vfs.NewMem(), "line")}
+	expect := func(want Jump) {
+		t.Helper()
+		if got, err := tl.ReadJump(ctx); got != want || err != nil {
+			t.Errorf("the jump is %v, not %v: %v", got, want, err)
+		}
+	}
+	expect(Jump{})
+	check(t, tl.WriteJump(ctx, want))
+	expect(want)
+	if written, err := tl.ObjectStore.Read(ctx, jumpName, 0, 100); err != nil || !bytes.Equal(written, golden) {
+		t.Errorf("%x is written: %v", written, err)
+	}
+	tl.ObjectStore = objstore.Directory(vfs.NewMem(), "line")
+	golden[len(jumpMagic)+5] ^= 1
+	check(t, tl.ObjectStore.Put(ctx, jumpName, golden))
+	expect(Jump{})
+}

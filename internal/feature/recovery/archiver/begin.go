@@ -147,6 +147,9 @@ func (a *Archiver) beginTimeline(ctx context.Context, w *timelineWriter, before 
 			return err
 		}
 	}
+	if err := a.writeJump(ctx, &w.timeline, parent, restored); err != nil {
+		return err
+	}
 	if err := w.timeline.WriteOrigin(ctx, origin); err != nil {
 		return err
 	}

@@ -38,18 +38,38 @@ func AbandonTimeline(db *store.DB) error {
 	return updateLocal(func() error { return errors.Join(db.Set(abandonKey, nil, pebble.NoSync), db.Flush()) })
 }
 
-// MarkRecovered records that a store shares the timeline that it has last seen only up to a revision. The next timeline
-// then tells that, as after a restore. So nobody takes the later revisions of the old one for this cluster's past.
-func MarkRecovered(db *store.DB, revision ident.Revision) error {
+// MarkRecovered records the jump of a recovery, and that the store shares the timeline that it has last seen only up to
+// there. The next timeline then tells that, as after a restore. So nobody takes the later revisions of the old one for
+// this cluster's past.
+func MarkRecovered(db *store.DB, jump archive.Jump) error {
 	value, _, err := store.Get(db.DB, recordKey, "read the archive's position")
-	folder, _ := decodeLocalRecord(value)
-	if err != nil || folder == "" {
+	if err != nil {
 		return err
 	}
 	return updateLocal(func() error {
-		return errors.Join(db.Set(archive.RestoredKey, []byte(folder), pebble.NoSync),
-			db.Set(archive.RestoredRevisionKey, fmt.Appendf(nil, "%d", revision), pebble.NoSync), db.Flush())
+		err := db.Set(archive.JumpKey, fmt.Appendf(nil, jumpFormat, jump.From, jump.To), pebble.NoSync)
+		if folder, _ := decodeLocalRecord(value); folder != "" {
+			err = errors.Join(err, db.Set(archive.RestoredKey, []byte(folder), pebble.NoSync),
+				db.Set(archive.RestoredRevisionKey, fmt.Appendf(nil, "%d", jump.From), pebble.NoSync))
+		}
+		return errors.Join(err, db.Flush())
 	})
+}
+
+const jumpFormat = "%d %d"
+
+// writeJump copies the jump that MarkRecovered has recorded into a new timeline, unless that is known to follow another
+// one of the recovered cluster. restored is the revision that it shares with its parent, or 0.
+func (a *Archiver) writeJump(ctx context.Context, tl *archive.Timeline, parent string, restored ident.Revision) error {
+	text, _, err := a.readLocal(archive.JumpKey)
+	var jump archive.Jump
+	if _, missing := fmt.Sscanf(string(text), jumpFormat, &jump.From, &jump.To); err != nil || missing != nil {
+		return err
+	}
+	if parent != "" && restored != jump.From {
+		return nil
+	}
+	return tl.WriteJump(ctx, jump)
 }
 
 // updateLocal runs do, which writes local records, and converts a failure of the store to an error.
