@@ -35,7 +35,7 @@ func recoverCommand() *cobra.Command {
 		Long: `Continue a cluster with --peers that has lost its majority for good, such as with its main site. Stop one
 survivor, voter or observer, and leave the others running. Run this command there, as the member's user and with its
 flags, variables or --config-file. It shows what would be lost, asks, and records a plan. The next start of the member
-completes the plan.
+completes the plan. If the survivor has a new address, add --new-addresses to this command and to that start.
 
 Make sure that the lost members are down. Until they have contact with a recovered member, a majority of them can still
 acknowledge writes, and those are lost.`,
@@ -141,6 +141,13 @@ func printProposal(out io.Writer, p *takeover.Proposal) {
 	list("Voters", p.Voters)
 	list("Return as observers", p.Observers)
 	list("Removed, not listed", p.Unlisted)
+	if p.NewURL != "" {
+		fmt.Fprintf(out, "%s moves to %s. Start it with --new-addresses too.\n", p.Voters[0], shell.Text(p.NewURL))
+	}
+	if len(p.Moved) > 0 {
+		fmt.Fprintf(out, "Members with new addresses return as observers (%s). \"holdfast member roles\" gives them "+
+			"votes.\n", strings.Join(p.Moved, ", "))
+	}
 	if p.RaisesVersion {
 		fmt.Fprintln(out, "The cluster format version is raised too. Members must run this release to return.")
 	}
@@ -152,7 +159,9 @@ func printProposal(out io.Writer, p *takeover.Proposal) {
 		fmt.Fprintln(out, "Make sure that the members that did not answer are down. Until they have contact with a\n"+
 			"recovered member, a majority of them can still acknowledge writes, and those are lost too.")
 	}
-	if p.NoRoom != "" {
-		fmt.Fprintln(out, "\nWarning: "+p.NoRoom)
+	for _, warning := range []string{p.NoRoom, p.WrongClock} {
+		if warning != "" {
+			fmt.Fprintln(out, "\nWarning: "+warning)
+		}
 	}
 }

@@ -36,6 +36,7 @@ func TestLossOfMainSiteIntegration(t *testing.T) {
 	survivor := s.west[0]
 	s.awaitRoles(s.east, s.west)
 	s.backUp(s.east[0])
+	s.put(s.east[0], "/app/early")
 
 	s.step("recover refuses while there is a quorum")
 	s.check(survivor.Stop(syscall.SIGTERM))
@@ -67,6 +68,7 @@ func TestLossOfMainSiteIntegration(t *testing.T) {
 		t.Errorf("the backup after the recovery says %s", r.Stderr)
 	}
 	s.mustRestoreRecovered(s.archive)
+	s.checkHistoryAcrossRecovery(survivor)
 
 	s.step("the main site boots without contact, and writes to the archive and the backups")
 	for _, m := range s.west {
@@ -164,6 +166,20 @@ func (s *twoSites) awaitNoLeader(m *launch.Member, flags ...string) {
 		r := s.recover(m, flags...)
 		return unless(!strings.Contains(r.Stderr, "try again in"), r)
 	})
+}
+
+// checkHistoryAcrossRecovery checks that the history passes the jump of the revision without a gap, and leaves out the
+// lost writes. It asks a member, and the archive itself.
+func (s *twoSites) checkHistoryAcrossRecovery(at *launch.Member) {
+	args := []string{"history", "/app/", "--prefix", "--limit=0"}
+	for _, r := range []servertest.Result{
+		s.run(at, args...), servertest.Run(s.t, "", append(args, "--from", s.archive)...),
+	} {
+		mustPrint(s.t, r, 0, "/app/early", "/app/recovered")
+		if strings.Contains(r.Stdout, "/app/lost/") || r.Stderr != "" {
+			s.t.Errorf("the history has a lost write, or reports a gap: %+v", r)
+		}
+	}
 }
 
 // switchBack gives the votes to the main site, while clients write at both sites.

@@ -9,6 +9,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"go.etcd.io/raft/v3/tracker"
 
+	"holdfast/internal/cluster/quorum"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/machine"
 	"holdfast/internal/storage/wal"
@@ -137,6 +138,19 @@ func isolationChanges(id uint64, log *wal.Log, m *machine.Machine) (members []ui
 // configurationAtEnd returns the configuration after the last entry of the log.
 func configurationAtEnd(log *wal.Log, m *machine.Machine) (*raftpb.ConfState, error) {
 	return visitUnapplied(log, m, func(*raftpb.Entry, *Configure) error { return nil })
+}
+
+// CommittedVoters returns the voters with which a stopped member would start: those after the last entry that it knows
+// to be committed.
+func CommittedVoters(log *wal.Log, m *machine.Machine) (quorum.Voters, error) {
+	cs, commit := m.ConfState(), log.HardState().GetCommit()
+	_, err := visitUnapplied(log, m, func(e *raftpb.Entry, change *Configure) error {
+		if change != nil && e.GetIndex() <= commit {
+			cs = change.ConfState
+		}
+		return nil
+	})
+	return quorum.VotersOf(cs.GetVoters(), cs.GetVotersOutgoing()), err
 }
 
 // visitUnapplied calls visit for each entry that the machine lacks, and returns the configuration after the last one.

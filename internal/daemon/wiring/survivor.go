@@ -1,6 +1,7 @@
 package wiring
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"holdfast/internal/cluster/node"
 	"holdfast/internal/cluster/replica"
 	"holdfast/internal/cluster/survey"
 	"holdfast/internal/config"
@@ -63,6 +65,9 @@ func (s *Stopped) Examine(ctx context.Context, network survey.Network) (f takeov
 	} else if err != nil {
 		return f, err
 	}
+	if f.Voters, err = replica.CommittedVoters(m.log, m.state); err != nil {
+		return f, err
+	}
 	end, err := replica.Preview(m.dir.Identity().Member, m.log, m.state)
 	if errors.Is(err, replica.ErrEmptyMember) {
 		return f, fmt.Errorf("%w. If it was rejoining after a recovery, start the recovered member; %s",
@@ -87,6 +92,7 @@ func (s *Stopped) Examine(ctx context.Context, network survey.Network) (f takeov
 	if f.Archive = m.config.Archive; f.Archive != "" {
 		f.Archived, f.ArchiveErr = m.archivedRevision(ctx, archiveTimeout)
 	}
+	f.Now = cmp.Or(m.o.Clock, node.SystemClock()).Wall()
 	return f, ctx.Err() // a survey that was cut short has seen nothing
 }
 

@@ -3,10 +3,11 @@
 //
 // Invariants:
 //
-//	K1  There is no plan while a quorum or another recovery answers (survey.V7). No option changes that.
+//	K1  There is no plan while a quorum may work or another recovery answers (survey.V7). No option changes that.
 //	K2  There is no plan without Choice.DiscardNewer if another copy has more, or cannot tell whether it has.
 //	    The plan records that loss, and the start cancels the plan if it finds a greater one.
-//	K3  The recovered revision is far above that of the member and that of the archive.
+//	K3  The recovered revision is far above that of the member and that of the archive. With correct clocks it is also
+//	    above those of an earlier recovery of the same history, even if nobody knows of that one.
 //
 // Use: wiring.Stopped.Examine collects the Facts, Decide makes a Proposal of them, and the next start completes its
 // plan. docs/dev/design/0023-sites.md gives the reasons.
@@ -18,9 +19,10 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
+	"holdfast/internal/cluster/quorum"
 	"holdfast/internal/cluster/survey"
-	"holdfast/internal/feature/recovery/archive"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/shell"
 	"holdfast/internal/state/machine"
@@ -36,6 +38,10 @@ type Facts struct {
 	Applied   store.Applied
 	Following machine.FollowState
 	Directory survey.Directory
+	// Voters are those with which the member would start. A change at the end of its log may not be committed.
+	Voters quorum.Voters
+	// Now is the time on the member's wall clock.
+	Now time.Time
 
 	// FreeBytes is the free space on the member's disk. With less than ReserveBytes a voter refuses writes.
 	FreeBytes, ReserveBytes uint64
@@ -62,10 +68,16 @@ type Proposal struct {
 
 	// Each has the names of members. This member is the first voter.
 	Voters, Observers, Unlisted, Answering, Silent []string
+	// Moved has those of Observers that answer at a new address. The cluster has no role for that address.
+	Moved []string
+	// NewURL is the new peer URL of this member, or "" if it has kept its address.
+	NewURL string
 	// Newer has a sentence for each copy that has more than this member, or may have.
 	Newer []string
 	// NoRoom is a warning if the disk of this member is too full for writes, or else "".
 	NoRoom string
+	// WrongClock is a warning if the clock of this member cannot be right, or else "".
+	WrongClock string
 	// HasArchive says that the settings have an archive to compare.
 	HasArchive bool
 	// RaisesVersion says that members of releases up to 0.5.0 cannot rejoin.
@@ -104,7 +116,15 @@ func Decide(f Facts, c Choice) (p Proposal, err error) {
 			p.Silent = append(p.Silent, nameOf(m))
 		}
 		listed, chosen := m.In(f.Settings.Peers), slices.ContainsFunc(c.Voters, names(m))
+		moved := !listed && slices.ContainsFunc(f.Answers, func(a survey.Answer) bool {
+			return answers(m) && a.Member == survey.ID(m.ID) && slices.Contains(f.Settings.Peers, a.From)
+		})
 		switch {
+		case chosen && moved:
+			return p, fmt.Errorf("--voters has %s, which has a new address and so returns as an observer: leave it "+
+				"out, and give it its vote afterwards with \"holdfast member roles\"", nameOf(m))
+		case moved:
+			p.Observers, p.Moved = append(p.Observers, nameOf(m)), append(p.Moved, nameOf(m))
 		case chosen && !listed:
 			return p, fmt.Errorf("--voters has %s, which could not rejoin, because it is not listed", nameOf(m))
 		case !listed:
@@ -115,11 +135,14 @@ func Decide(f Facts, c Choice) (p Proposal, err error) {
 			p.Observers = append(p.Observers, nameOf(m))
 		}
 	}
-	for _, list := range [][]string{p.Voters[1:], p.Observers, p.Unlisted, p.Answering, p.Silent} {
+	for _, list := range [][]string{p.Voters[1:], p.Observers, p.Moved, p.Unlisted, p.Answering, p.Silent} {
 		slices.Sort(list)
 	}
-	from := f.Applied.Revision
-	p.Plan.Last, p.Plan.From, p.Plan.To = f.Last, from, from+ident.Revision(archive.BumpAbove(from, f.Archived))
+	if !own.In(f.Settings.URLs) {
+		p.NewURL = f.Settings.URLs[0]
+	}
+	p.Plan.Last, p.Plan.From = f.Last, f.Applied.Revision
+	p.Plan.To, p.WrongClock = f.newRevision(), f.warnOfClock()
 	p.RaisesVersion = f.Applied.MachineVersion < machine.RolesVersion
 	p.HasArchive = f.Archive != ""
 	if f.FreeBytes < f.ReserveBytes {
@@ -142,15 +165,16 @@ func Decide(f Facts, c Choice) (p Proposal, err error) {
 // refusal returns why no choice allows a recovery from this member, or nil.
 func (f *Facts) refusal(own member.Member) error {
 	d := &f.Directory
-	otherVoter := func(m member.Member) bool { return !m.Learner && m.ID != own.ID }
+	otherVoter := func(m member.Member) bool { return m.ID != own.ID && (!m.Learner || f.Voters.Has(m.ID)) }
 	switch obstacle := d.RecoveryObstacle(f.Settings, f.Answers); {
 	case obstacle != "":
 		return fmt.Errorf("there is nothing to recover here, because %s", obstacle)
 	case !slices.ContainsFunc(d.Members, otherVoter):
 		return errors.New("there is nothing to recover, because this member is the only voter: start it")
-	case !own.In(f.Settings.URLs):
+	case !own.In(f.Settings.URLs) && !f.Settings.Moved:
 		return fmt.Errorf("%s has the data of the member at %s, but this one is listed as %s: a recovery would stop "+
-			"that cluster, so it is not for copies", d.Path, shell.Text(own.PeerURLs[0]), f.Settings.URLs[0])
+			"that cluster, so it is not for copies; if the member itself has moved, add --new-addresses",
+			d.Path, shell.Text(own.PeerURLs[0]), f.Settings.URLs[0])
 	case f.Following == machine.Follows || f.Following == machine.Broken:
 		return errors.New("this cluster follows another one, which has all its data: " +
 			"start a new cluster with --follow instead")

@@ -2,9 +2,12 @@ package takeover
 
 import (
 	"errors"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
+	"holdfast/internal/cluster/quorum"
 	"holdfast/internal/cluster/survey"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/machine"
@@ -31,6 +34,10 @@ func peerEndsAt(index ident.Index, term ident.Term) func(*Facts) {
 	return func(f *Facts) { f.Answers[1].LastIndex, f.Answers[1].LastTerm = index, term }
 }
 
+func peerHeardLeader(ago time.Duration) func(*Facts) {
+	return func(f *Facts) { f.Answers[1].Leader = quorum.Contact{Age: ago, ElectionTimeout: time.Second} }
+}
+
 func TestDecide(t *testing.T) {
 	const billion = 1_000_000_000
 	for name, c := range map[string]struct {
@@ -45,11 +52,22 @@ func TestDecide(t *testing.T) {
 		"a restored archive":  {func(f *Facts) { f.Archived = 2*billion + 25 }, "revision 2000000025", 3*billion + 20},
 		"a lost archive":      {func(f *Facts) { f.ArchiveErr = errors.New("no route") }, "no route", billion + 20},
 		"a copy elsewhere":    {func(f *Facts) { f.Settings.URLs = []string{"drill"} }, "not for copies", 0},
-		"a running original":  {func(f *Facts) { f.Answers[1].Member = 2 }, "is a copy", 0},
-		"another start":       {func(f *Facts) { f.Answers[1].Forces = true }, "is starting with", 0},
-		"a replaced history":  {func(f *Facts) { f.Directory.ReplacedBy.Recoveries = []uint64{1} }, "REPLACED", 0},
-		"a follower":          {func(f *Facts) { f.Following = machine.Follows }, "--follow", 0},
-		"the only voter":      {func(f *Facts) { f.Directory.Members[0].Learner = true }, "only voter", 0},
+		"a moved member": {func(f *Facts) { f.Settings.URLs, f.Settings.Moved = []string{"new"}, true },
+			"", billion + 20},
+		"a copy that claims a move": {func(f *Facts) {
+			f.Settings.URLs, f.Settings.Moved, f.Answers[1].Member = []string{"drill"}, true, 2
+		}, "is a copy", 0},
+		"a peer with a leader":   {peerHeardLeader(1500 * time.Millisecond), "try again in 1s", 0},
+		"a leader that has gone": {peerHeardLeader(2 * time.Second), "", billion + 20},
+		"an outgoing voter": {func(f *Facts) {
+			f.Directory.Members[0].Learner = true
+			f.Voters = quorum.VotersOf([]uint64{2}, []uint64{1, 2})
+		}, "", billion + 20},
+		"a running original": {func(f *Facts) { f.Answers[1].Member = 2 }, "is a copy", 0},
+		"another start":      {func(f *Facts) { f.Answers[1].Forces = true }, "is starting with", 0},
+		"a replaced history": {func(f *Facts) { f.Directory.ReplacedBy.Recoveries = []uint64{1} }, "REPLACED", 0},
+		"a follower":         {func(f *Facts) { f.Following = machine.Follows }, "--follow", 0},
+		"the only voter":     {func(f *Facts) { f.Directory.Members[0].Learner = true }, "only voter", 0},
 	} {
 		f := survivor()
 		c.change(&f)
@@ -115,5 +133,52 @@ func TestOverrideCoversOnlyWhatWasShown(t *testing.T) {
 				t.Errorf("the operator has accepted %s, and the start says of %s: %q", shown, found, objection)
 			}
 		}
+	}
+}
+
+// K3: a survivor that knows nothing of an earlier recovery of its history continues above that one's revisions.
+func TestRevisionFollowsClock(t *testing.T) {
+	for _, year := range []int{2026, 2050, lastYear} {
+		f := survivor()
+		f.Now = time.Date(year, 12, 31, 0, 0, 0, 0, time.UTC)
+		for range ident.MaxRecoveries { // each round continues the history of the round before
+			first := f.newRevision()
+			if first < f.Applied.Revision+1_000_000_000 || first >= 1e14 || f.warnOfClock() != "" {
+				t.Fatalf("%v: revision %d is followed by %d. %s", f.Now, f.Applied.Revision, first, f.warnOfClock())
+			}
+			f.Now = f.Now.Add(time.Second)
+			second := f.newRevision()
+			if second < first+revisionsPerSecond {
+				t.Fatalf("%v: after %d recoveries, two survivors get %d and %d",
+					f.Now, len(f.Directory.Recoveries), first, second)
+			}
+			f.Applied.Revision, f.Directory.Recoveries = second+1000, append(f.Directory.Recoveries, 1)
+			f.Now = f.Now.Add(time.Second)
+		}
+	}
+}
+
+// A clock never lowers the revision, and an implausible one is reported.
+func TestWrongClock(t *testing.T) {
+	for year, warns := range map[int]bool{1970: true, 2024: true, 2027: false, lastYear + 1: true} {
+		f := survivor()
+		f.Now, f.Applied.Revision = time.Date(year, 6, 1, 0, 0, 0, 0, time.UTC), 1<<60
+		p, err := Decide(f, Choice{})
+		if err != nil || p.Plan.To != 1<<60+1_000_000_000 || (p.WrongClock != "") != warns {
+			t.Errorf("in %d the plan is %+v, with the warning %q: %v", year, p.Plan, p.WrongClock, err)
+		}
+	}
+}
+
+// The cluster has no role for a new address, so the proposal promises no vote there.
+func TestPeerWithNewAddress(t *testing.T) {
+	f := survivor()
+	f.Settings.Peers[1], f.Answers[1].From = "new", "new"
+	p, err := Decide(f, Choice{})
+	if err != nil || len(p.Voters) != 1 || len(p.Unlisted) > 0 || !slices.Equal(p.Moved, []string{"west2"}) {
+		t.Errorf("the proposal is %+v, %v", p, err)
+	}
+	if _, err := Decide(f, Choice{Voters: []string{"west2"}}); err == nil || !strings.Contains(err.Error(), "roles") {
+		t.Errorf("with --voters the error is %v", err)
 	}
 }
