@@ -112,12 +112,13 @@ func changeOf(op holdfastpb.Operation, members ...*membertest.Member) *holdfastp
 // plan does what "holdfast recover --yes" does on a member, which it stops first.
 // Like an operator, it tries again if the command says so.
 func (c *twoSites) plan(m *membertest.Member, choice takeover.Choice) (takeover.Proposal, error) {
-	p, err := c.planOnce(m, choice)
-	if err != nil && strings.Contains(err.Error(), "try again in") {
-		time.Sleep(4 * m.Config.ElectionTimeout) // a leader that survives steps down only after two of them
-		return c.planOnce(m, choice)
+	// A leader that survives steps down after two election timeouts, and is remembered for two more.
+	for deadline := time.Now().Add(4 * m.Config.ElectionTimeout); ; time.Sleep(m.Config.ElectionTimeout) {
+		p, err := c.planOnce(m, choice)
+		if err == nil || !strings.Contains(err.Error(), "try again in") || time.Now().After(deadline) {
+			return p, err
+		}
 	}
-	return p, err
 }
 
 func (c *twoSites) planOnce(m *membertest.Member, choice takeover.Choice) (takeover.Proposal, error) {

@@ -38,7 +38,7 @@ func TestJudge(t *testing.T) {
 		"two of three in an election":    {and(at(9, east, 1), at(7, east, 2)), majority},
 		"two of four":                    {at(9, Voters{Incoming: ids(1, 2, 3, 4)}, 1, 2), none},
 		"a voter and observers":          {at(9, east, 1, 4, 5, 6), none},
-		"an observer with a leader":      {[]View{{Member: 4, Voters: east, Led: true}, {Member: 5}}, Verdict{Led: true}},
+		"an observer with a leader":      {[]View{{Member: 4, Led: true}, {Member: 5}}, Verdict{Led: true}},
 		"a voter that tells nothing":     {and(at(9, east, 1), []View{{Member: 2}}), majority},
 		"only members that tell nothing": {[]View{{Member: 1}, {Member: 2}}, none},
 		"the incoming half":              {at(9, demoting, 4, 5, 6), none},
