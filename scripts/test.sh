@@ -71,7 +71,8 @@ stage_parity() {
 
 stage_processes() {
 	need etcd-server etcd-client python3-etcd3 curl git iproute2 nftables openssl nginx-light haproxy caddy \
-		python3-etcd3gw python3-etcd patroni
+		python3-etcd3gw python3-etcd patroni \
+		e2fsprogs xfsprogs btrfs-progs
 	scripts/clients.sh || [ -z "${CI:-}" ]
 	local package found=() code=0
 	# Only the packages that have such a test are linked.

@@ -45,13 +45,33 @@ func (g *guardedFS) createShrinkOutput(name string) (vfs.File, error) {
 	}
 	output := &shrinkOutput{File: f, name: name, fs: g}
 	// On a file system that cannot reserve space, the copy relies on the margin that roomFor has left.
-	if err := asNoSpace(f.Preallocate(0, int64(work.bytes))); errors.Is(err, ErrNoRoom) {
+	if err := asNoSpace(reserve(f, int64(work.bytes))); errors.Is(err, ErrNoRoom) {
 		_ = f.Close() // it is empty
 		output.remove()
 		return nil, err
 	}
 	work.output.Store(output)
 	return output, nil
+}
+
+// The pieces in which reserve takes space are multiples of leastPiece, and one part in pieceShare of what precedes them.
+const (
+	leastPiece = 64 << 10
+	pieceShare = 32
+)
+
+// reserve preallocates this many bytes for an empty file that may stay much shorter. It takes them in pieces,
+// because Btrfs makes an extent of each, and keeps a whole extent while any part of it is in use. So the truncation in
+// Close frees all but the rest of one piece. The pieces grow, so that a large file has few.
+func reserve(f vfs.File, bytes int64) error {
+	for offset := int64(0); offset < bytes; {
+		piece := min(max(offset/pieceShare/leastPiece, 1)*leastPiece, bytes-offset)
+		if err := f.Preallocate(offset, piece); err != nil {
+			return err
+		}
+		offset += piece
+	}
+	return nil
 }
 
 // remove removes the copy. If that fails, Pebble removes it at the next start, because the manifest does not list it.
