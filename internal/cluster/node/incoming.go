@@ -195,7 +195,15 @@ func (in *incomingSnapshot) Write(number uint64, chunk []byte) error {
 		noRoom = new(err)
 	}
 	in.node.Snapshots.noRoom.Store(noRoom)
+	in.failIfNewer(err)
 	return err
+}
+
+// failIfNewer stops the member if this build is too old for the snapshot, because the next one would fail too (I5).
+func (in *incomingSnapshot) failIfNewer(err error) {
+	if errors.Is(err, machine.ErrNewerMachine) {
+		in.node.Fail(err)
+	}
 }
 
 // MissingRoom says why the disk keeps a member without data from receiving it, or is empty.
@@ -214,9 +222,7 @@ func (in *incomingSnapshot) Finish() error {
 	err := in.finish()
 	if err != nil {
 		in.Abort(err)
-		if errors.Is(err, machine.ErrNewerMachine) {
-			in.node.Fail(err) // this build is too old for the state, so the next snapshot would fail too (I5)
-		}
+		in.failIfNewer(err)
 		return err
 	}
 	n := in.node

@@ -9,6 +9,7 @@ import (
 
 	"holdfast/internal/lib/directory"
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/state/machine"
 	"holdfast/internal/storage/store"
 )
 
@@ -102,10 +103,14 @@ func (b *Builder) write(number uint64, chunk []byte) error {
 	return b.head(b.Header())
 }
 
-// head compares the header with the announced snapshot, checks the disk space, and creates the directories.
+// head compares the header with the announced snapshot, checks its format and the disk space, and creates the
+// directories.
 func (b *Builder) head(h Header) error {
 	if have := (Expected{h.ID, h.Cluster, h.Position}); have != b.want {
 		return fmt.Errorf("%w: it is %+v, but %+v was announced", ErrWrongSnapshot, have, b.want)
+	}
+	if h.MachineVersion > machine.Latest() {
+		return machine.CheckVersion(h.MachineVersion)
 	}
 	reclaimable := uint64(0) // space of earlier transfers, which is freed as this one proceeds
 	if b.options.Partial != nil {

@@ -11,8 +11,10 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.etcd.io/raft/v3/raftpb"
 
+	"holdfast/internal/lib/abandon"
 	"holdfast/internal/lib/directory"
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/lib/namedfs"
 	"holdfast/internal/state/machine"
 	"holdfast/internal/state/mvcc"
 	"holdfast/internal/storage/datadir"
@@ -44,12 +46,16 @@ func ExportStopped(ctx context.Context, d *datadir.Dir, path string, withoutLog 
 		return Stopped{}, err
 	}
 	defer func() { _ = os.RemoveAll(scratch) }()
-	// After a failure of the disk, the store blocks its writer for ever. So that is another goroutine.
+	// Abandoned work has only copies in scratch, which nothing uses again.
 	var s Stopped
-	ended := make(chan error, 2)
-	go func() { ended <- s.export(ctx, d, scratch, withoutLog, func(err error) { ended <- err }) }()
-	if err := <-ended; err != nil {
-		return Stopped{}, err
+	var exportErr error
+	failure, fail := context.WithCancelCause(context.Background())
+	defer fail(nil)
+	if !abandon.Run(failure, 0, func() { exportErr = s.export(ctx, d, scratch, withoutLog, fail) }, nil) {
+		return Stopped{}, context.Cause(failure)
+	}
+	if exportErr != nil {
+		return Stopped{}, exportErr
 	}
 	if err := os.Rename(filepath.Join(scratch, "snapshot"), path); err != nil {
 		return Stopped{}, err
@@ -64,7 +70,7 @@ func (s *Stopped) export(ctx context.Context, d *datadir.Dir, scratch string, wi
 	if err := os.CopyFS(storeDir, os.DirFS(d.StoreDir())); err != nil {
 		return fmt.Errorf("copy the store: %w", err)
 	}
-	db, err := store.Open(d.Encrypting(vfs.Default), storeDir, d.Identity(), store.Options{OnFailure: fail})
+	db, err := store.Open(d.Encrypting(namedfs.New(vfs.Default)), storeDir, d.Identity(), store.Options{OnFailure: fail})
 	if err != nil {
 		return err
 	}
@@ -120,7 +126,8 @@ func applyRest(ctx context.Context, m *machine.Machine, d *datadir.Dir, logDir s
 	if err := errors.Join(err, os.CopyFS(logDir, os.DirFS(d.LogDir()))); err != nil {
 		return fmt.Errorf("copy the log: %w", err)
 	}
-	log, err := wal.Open(vfs.Default, logDir, d.Identity(), wal.Witness{Applied: m.Applied(), Adopted: adopted}, wal.Options{Cipher: d.LogCipher()})
+	witness := wal.Witness{Applied: m.Applied(), Adopted: adopted}
+	log, err := wal.Open(namedfs.New(vfs.Default), logDir, d.Identity(), witness, wal.Options{Cipher: d.LogCipher()})
 	if err != nil {
 		return err
 	}

@@ -23,6 +23,9 @@ const tableBytes = 64 << 20
 // Archive creates a data directory from the state that plan selects in a continuous archive. progress, if not nil, is
 // called from time to time with the number of records written so far.
 func Archive(ctx context.Context, o Options, plan archive.Plan, progress func(records int64)) (Result, error) {
+	if err := checkVersion(plan.MachineVersion, archive.ErrNewer); err != nil {
+		return Result{}, fmt.Errorf("the archive %s: %w", o.From, err)
+	}
 	timeline := cmp.Or(plan.Timeline.Folder, o.Timeline)
 	o.state = fmt.Sprint(timeline, plan.Target)
 	b := newStoreBuilder(ctx, o)

@@ -28,6 +28,9 @@ func Backup(ctx context.Context, o Options, chain backup.Chain, revision ident.R
 		b.progress = progress
 	}
 	for i := range chain {
+		if err := checkBackupFormat(b.o.FS, o.From, &chain[i]); err != nil {
+			return Result{}, err
+		}
 		b.total += chain[i].Size
 	}
 	return b.createDataDir(func() error { return b.readFull(&chain[0]) }, func() error { return b.completeChain(chain, revision) })
@@ -53,21 +56,10 @@ func (b *storeBuilder) completeChain(chain backup.Chain, revision ident.Revision
 	if applied, err = b.db.Applied(); err != nil {
 		return err
 	}
-	if err := checkVersion(applied.MachineVersion); err != nil {
-		return fmt.Errorf("%s: %w", chain[len(chain)-1].Name, err)
-	}
 	if revision >= applied.Revision {
 		revision = 0
 	}
 	return b.finalize(revision)
-}
-
-// checkVersion refuses a backup whose machine version, the feature level of its cluster, this build does not support.
-func checkVersion(version uint32) error {
-	if version > machine.Latest() {
-		return fmt.Errorf("%w: it has cluster format version %d, this build knows up to %d", backup.ErrNewer, version, machine.Latest())
-	}
-	return nil
 }
 
 // readFull creates the store from a full backup.
@@ -80,9 +72,6 @@ func (b *storeBuilder) readFull(f *backup.File) error {
 				return err
 			}
 			h := head.Header()
-			if err := checkVersion(h.MachineVersion); err != nil {
-				return err
-			}
 			builder = snapshot.NewBuilder(b.storeFS, b.storeDir, b.Identity, snapshot.Expected{ID: h.ID, Cluster: h.Cluster, Position: h.Position}, snapshot.BuilderOptions{})
 		}
 		b.done += int64(len(chunk)) / 4 // about its size in the compressed file

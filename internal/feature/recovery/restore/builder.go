@@ -15,7 +15,9 @@ import (
 
 	"holdfast/internal/config"
 	"holdfast/internal/feature/migrate/etcdfile"
+	"holdfast/internal/lib/abandon"
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/lib/namedfs"
 	"holdfast/internal/state/machine"
 	"holdfast/internal/state/member"
 	"holdfast/internal/storage/datadir"
@@ -47,7 +49,7 @@ type storeBuilder struct {
 }
 
 func newStoreBuilder(ctx context.Context, o Options) *storeBuilder {
-	o.FS = cmp.Or(o.FS, vfs.Default)
+	o.FS = namedfs.New(cmp.Or(o.FS, vfs.Default))
 	return &storeBuilder{ctx: ctx, o: o, progress: func(int64, int64) {}}
 }
 
@@ -130,19 +132,18 @@ func (o *Options) checkEmpty(dir *datadir.Dir) (err error) {
 }
 
 // buildUnlessStoreFails runs build, and returns the position at which the log begins. After a failure the storage engine
-// blocks its writers for ever. Therefore build runs in a goroutine, which is then abandoned with its resources.
+// may block its writers for ever, so build may be abandoned with its resources. That is safe, because a failed store
+// creates no more tables. A canceled build is awaited: it could go on writing into a directory that is used again.
 func (b *storeBuilder) buildUnlessStoreFails(create, complete func() error) (Result, ident.Position, error) {
 	var applied store.Applied
-	done, failed := make(chan error, 1), make(chan error, 1)
-	options := store.Options{OnFailure: func(err error) { failed <- err }} // OnFailure is called once
-	go func() { done <- b.build(create, complete, options, &applied) }()
-	select {
-	case err := <-done:
-		return b.Result, applied.Position, err
-	case err := <-failed:
-		b.abandoned = true
-		return Result{}, ident.Position{}, err
+	var err error
+	failure, fail := context.WithCancelCause(context.Background())
+	defer fail(nil)
+	build := func() { err = b.build(create, complete, store.Options{OnFailure: fail}, &applied) }
+	if b.abandoned = !abandon.Run(failure, 0, build, nil); b.abandoned {
+		return Result{}, ident.Position{}, context.Cause(failure)
 	}
+	return b.Result, applied.Position, err
 }
 
 // build creates, opens, completes and closes the store. It sets applied to the store's final applied record.

@@ -36,7 +36,7 @@ func Convert(ctx context.Context, o Options) (kept string, r Result, err error) 
 		Now: time.Now(),
 		Build: func(path string) (err error) {
 			backend, _ := etcdfile.Backend(root)
-			if held, err = etcdfile.Open(backend, etcdfile.OpenOptions{SkipChecksum: true}); err != nil {
+			if held, err = openEtcd(backend, etcdfile.OpenOptions{SkipChecksum: true}); err != nil {
 				return err
 			}
 			info, err := os.Stat(backend)

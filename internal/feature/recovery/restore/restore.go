@@ -10,6 +10,7 @@
 //	    Members that are restored to different states of an archive or of backups get different cluster
 //	    ids, and the same member ids.
 //	O3  The source is never changed.
+//	O4  A source of a newer format is refused before the data directory is created.
 //
 // Use: call Run, Backup or Archive, and then start the member with the same name and list of members.
 package restore
@@ -27,6 +28,7 @@ import (
 
 	"holdfast/internal/config"
 	"holdfast/internal/feature/migrate/etcdfile"
+	"holdfast/internal/lib/directory"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/auth"
 	"holdfast/internal/state/command"
@@ -113,7 +115,9 @@ func Run(ctx context.Context, o Options) (Result, error) {
 	}
 	o.newest = true
 	b := newStoreBuilder(ctx, o)
-	f, err := etcdfile.Open(path, etcdfile.OpenOptions{SkipChecksum: o.SkipChecksum || isDir, Scratch: b.o.scratchDir(), OnlyScratch: o.DirKeys.Encrypts()})
+	f, err := openEtcd(path, etcdfile.OpenOptions{
+		SkipChecksum: o.SkipChecksum || isDir, Scratch: b.o.scratchDir(), OnlyScratch: o.DirKeys.Encrypts(),
+	})
 	if err != nil {
 		return Result{}, err
 	}
@@ -128,7 +132,7 @@ func (o *Options) scratchDir() string {
 	if o.DirKeys.Encrypts() {
 		return o.ScratchDir
 	}
-	if o.FS != vfs.Default {
+	if !directory.OnDisk(o.FS) {
 		return ""
 	}
 	dir := filepath.Clean(o.DataDir)
@@ -148,12 +152,12 @@ func (o *Options) scratchDir() string {
 // Fill makes the store of a member of a new cluster from a snapshot, o.From, in the directory storeDir. It returns the position at
 // which the log begins. Of the other options only Finish, FS and the ImportOptions count.
 func Fill(ctx context.Context, o Options, id ident.Identity, members []member.Member, storeDir string) (Result, ident.Position, error) {
-	f, err := etcdfile.Open(o.From, etcdfile.OpenOptions{FS: o.FS})
+	f, err := openEtcd(o.From, etcdfile.OpenOptions{FS: o.FS})
 	if err != nil {
 		return Result{}, ident.Position{}, err
 	}
 	b := newStoreBuilder(ctx, o)
-	b.Identity, b.members, b.storeFS, b.storeDir = id, members, o.FS, storeDir
+	b.Identity, b.members, b.storeFS, b.storeDir = id, members, b.o.FS, storeDir
 	r, at, err := b.buildUnlessStoreFails(b.createEmpty, func() error { return b.importEtcd(f, false) })
 	return r, at, errors.Join(err, b.closeSource(f))
 }
