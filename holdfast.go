@@ -55,9 +55,9 @@ var ErrRemoved = daemon.ErrRemoved
 // joins the cluster anew.
 var ErrStillListed = daemon.ErrStillListed
 
-// ErrStillOpen is returned by Close if a part of the member does not end in time. The member has
-// stopped serving, and no acknowledged write is lost. But its files stay open, and its directory
-// locked, until the process ends.
+// ErrStillOpen is returned by Start and Close if a part of the member does not end in time. The
+// member has stopped serving, and no acknowledged write is lost. But its files stay open, and its
+// directory locked, until the process ends. After a start, its ports for health checks may stay too.
 var ErrStillOpen = daemon.ErrStillOpen
 
 // Member is a running member.
@@ -65,6 +65,7 @@ type Member struct{ daemon *daemon.Member }
 
 // Start starts a member with the data directory of c. It creates a new member if the directory is
 // empty. It returns when the member serves clients. Canceling ctx later does not affect the member.
+// If the member fails or ctx ends, Start returns within six seconds; see ErrStillOpen.
 // Start refuses the settings that the binary refuses as unsafe, such as ClientCertAuth without a CA.
 func Start(ctx context.Context, c Config, o Options) (*Member, error) {
 	if err := c.CheckSafety(); err != nil {

@@ -34,18 +34,10 @@ func (f *failing) MaybeError(op errorfs.Op) error {
 		return nil
 	}
 	f.met.Add(1)
-	return &vfsError{op.Path, f.with}
+	return f.with
 }
 
 func (f *failing) String() string { return "a failing disk" }
-
-type vfsError struct {
-	path string
-	err  error
-}
-
-func (e *vfsError) Error() string { return fmt.Sprintf("%s: %v", e.path, e.err) }
-func (e *vfsError) Unwrap() error { return e.err }
 
 // needsRoom reports whether an operation needs more disk space. Writes to segments of the log do
 // not, because they are preallocated.
@@ -316,13 +308,12 @@ func oneFailure(t *testing.T, seed uint64, at int64, once bool) {
 		cancel()
 		left := fs.CrashClone(vfs.CrashCloneCfg{})
 		_ = m.Close() // returns the failure if the member has stopped
-		if err := m.Err(); err != nil && len(err.Error()) < 20 {
-			t.Errorf("the member stopped with no more than %q", err)
-		}
+		checkHasPath(t, m.Err())
 		fs = left
 	} else if disk.met.Load() == 0 {
 		t.Fatalf("start: %v", err)
 	} else {
+		checkHasPath(t, err)
 		fs = fs.CrashClone(vfs.CrashCloneCfg{})
 	}
 	m = start(t, settings(), inMemory(fs))

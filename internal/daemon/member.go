@@ -35,6 +35,7 @@ import (
 	"holdfast/internal/daemon/wiring"
 	"holdfast/internal/feature/diagnose/record"
 	"holdfast/internal/feature/migrate/follow"
+	"holdfast/internal/lib/abandon"
 	"holdfast/internal/lib/crypt"
 	"holdfast/internal/lib/directory"
 	"holdfast/internal/lib/memlimit"
@@ -129,7 +130,8 @@ type Member struct {
 	otherClusters atomic.Value       // []string: the listed peer URLs at which another cluster runs
 	overviews     singleflight.Group // see overview
 
-	done chan struct{} // closed when the member has failed or was closed
+	done      chan struct{}      // closed when the member has failed or was closed
+	interrupt context.CancelFunc // ends the context of the start, or of Survivor.Propose
 
 	mu struct {
 		sync.Mutex
@@ -141,8 +143,8 @@ type Member struct {
 // ErrRemoved is the error of a member that was removed from the cluster.
 var ErrRemoved = node.ErrRemoved
 
-// ErrStillOpen is returned by Close if a part of the member does not end in time. The member has stopped serving, and
-// no acknowledged write is lost. But its files stay open, and its directory locked, until the process ends.
+// ErrStillOpen is returned by Start and Close if a part of the member does not end in time. The member has stopped
+// serving, and no acknowledged write is lost. But its files stay open, and its directory locked, until the process ends.
 var ErrStillOpen = errors.New("the member has stopped serving, but a component did not shut down in time; its files stay open until the process exits")
 
 // closeTimeout is the time limit for closing the parts below the server. After a failure, a
@@ -152,18 +154,45 @@ const closeTimeout = 5 * time.Second
 // serverTimeout is the time limit for pending requests when the member stops.
 const serverTimeout = time.Second
 
+// stopGrace is how long a member that has failed or was told to stop may take to end. It is then abandoned.
+const stopGrace = serverTimeout + closeTimeout
+
 // Start starts a member with the data directory of c. It creates a new member if the directory is
 // empty. It returns when the member serves clients. Canceling ctx later does not affect the member.
 // A removed member that is still in its list of peers joins anew.
+//
+// If the member fails or ctx ends, Start returns within six seconds, whatever the start waits for. If that part has
+// not ended by then, the error includes ErrStillOpen.
 func Start(ctx context.Context, c Config, o Options) (*Member, error) {
 	if runtime.GOOS == "windows" && directory.OnDisk(cmp.Or(o.FS, vfs.Default)) {
 		return nil, errors.New("a member cannot run on Windows: it cannot sync directories there, so a power cut could lose acknowledged writes; run it on Linux")
 	}
 	for {
-		if m, err := start(ctx, c, o); !errors.Is(err, ErrStillListed) || ctx.Err() != nil {
+		if m, err := startOrAbandon(ctx, c, o); !errors.Is(err, ErrStillListed) || ctx.Err() != nil {
 			return m, err
 		}
 	}
+}
+
+// startOrAbandon is one start. A failure of the member ends it as the end of ctx does; see package abandon.
+func startOrAbandon(ctx context.Context, c Config, o Options) (*Member, error) {
+	m := newMember(c, o)
+	ctx, m.interrupt = context.WithCancel(ctx)
+	defer m.startup.reportProgress(o.Starting)()
+	var err error
+	closeLate := func() {
+		if err == nil {
+			m.shutdown(ctx.Err())
+		}
+	}
+	if !abandon.Run(ctx, stopGrace, func() { err = m.start(ctx, o) }, closeLate) {
+		return nil, errors.Join(cmp.Or(m.Err(), ctx.Err()), ErrStillOpen)
+	}
+	if err != nil {
+		m.interrupt()
+		return nil, err
+	}
+	return m, nil
 }
 
 // newMember connects the parts of a member. It opens no port and no data directory, and starts no goroutine.
@@ -177,6 +206,8 @@ func newMember(c Config, o Options) *Member {
 		tasks:    newTasks(),
 		rivals:   newRivals(),
 		done:     make(chan struct{}),
+
+		interrupt: func() {},
 	}
 	if m.fs == vfs.Default {
 		m.disk = pinfs.New()
@@ -206,37 +237,38 @@ func newMember(c Config, o Options) *Member {
 
 // start opens the parts of a member, waits for its cluster and begins to serve
 // clients. After an error it closes what it has opened.
-func start(ctx context.Context, c Config, o Options) (_ *Member, err error) {
-	m := newMember(c, o)
+func (m *Member) start(ctx context.Context, o Options) (err error) {
 	m.logger.Info("sized the caches and limits from the available memory", zap.Int64("memory-bytes", m.config.MemoryBytes),
 		zap.Int64("answer-budget-bytes", m.config.AnswerBudgetBytes), zap.Int64("max-pending-bytes", m.config.MaxPendingBytes))
 	defer func() {
-		if err != nil {
-			m.shutdown(err)
-			err = explainOwner(m.place.explainRemoval(err), uint32(os.Geteuid()), m.config.DataDir, m.config.WALDir)
+		if err == nil {
+			return
 		}
+		if failure := m.Err(); failure != nil && errors.Is(err, context.Canceled) {
+			err = failure // it has interrupted the step
+		} else {
+			err = m.place.explainRemoval(err)
+		}
+		m.shutdown(err)
+		err = explainOwner(err, uint32(os.Geteuid()), m.config.DataDir, m.config.WALDir)
 	}()
 	m.registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	if m.keys, err = crypt.Open(m.config.EncryptionKey, m.config.RecoveryKey); err != nil {
-		return nil, err
+		return err
 	}
-	defer m.startup.reportProgress(o.Starting)()
 	if err := m.prepare(ctx); err != nil {
-		return nil, err
+		return err
 	}
 	if err := m.openCore(ctx, o); err != nil {
-		return nil, err
+		return err
 	}
 	if err := m.startCore(ctx); err != nil {
-		return nil, err
+		return err
 	}
 	if err := m.awaitReadiness(ctx); err != nil {
-		return nil, err
+		return err
 	}
-	if err := m.serveClients(); err != nil {
-		return nil, err
-	}
-	return m, nil
+	return m.serveClients()
 }
 
 // prepare does what comes before the data directory is opened: it finds the
@@ -275,6 +307,7 @@ func (m *Member) openCore(ctx context.Context, o Options) (err error) {
 		Spilled:     m.env.Spilled,
 		Clock:       m.env.Clock,
 		Events:      m.record.Report,
+		Failed:      m.fail,
 		OnApplied:   []func(*machine.Pending){m.recordExpiries, m.recordDeletions},
 		Bootstrap:   func(dir *datadir.Dir) (wiring.Bootstrap, error) { return m.bootstrap(ctx, dir) },
 		Resume:      func(dir *datadir.Dir, d survey.Directory) (wiring.Bootstrap, error) { return m.enter(ctx, dir, d) },
@@ -483,13 +516,14 @@ func (m *Member) Err() error {
 	return m.mu.err
 }
 
-// fail records the first failure of the member.
+// fail records the first failure of the member, and interrupts its start. It does not block.
 func (m *Member) fail(err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.mu.err == nil && !m.mu.closed {
 		m.mu.err = m.place.explainRemoval(err)
 		close(m.done)
+		m.interrupt()
 	}
 }
 
@@ -515,6 +549,7 @@ func (m *Member) Close() error {
 		close(m.done)
 	}
 	m.mu.Unlock()
+	defer m.interrupt() // releases the context
 	if !m.shutdown(failed) {
 		return errors.Join(failed, ErrStillOpen)
 	}
@@ -530,9 +565,9 @@ func (m *Member) shutdown(failure error) (closed bool) {
 		}
 	})
 	defer closeRecord()
-	ended := make(chan struct{})
-	go func() {
-		defer close(ended)
+	stopped, stop := context.WithCancel(context.Background())
+	stop()
+	return abandon.Run(stopped, stopGrace, func() {
 		// Requests and tasks use the node, so they end first.
 		m.stopServing()
 		m.tasks.stop()
@@ -556,13 +591,7 @@ func (m *Member) shutdown(failure error) (closed bool) {
 			m.disk.Close()
 		}
 		m.keys.Close()
-	}()
-	select {
-	case <-ended:
-		return true
-	case <-time.After(serverTimeout + closeTimeout):
-		return false
-	}
+	}, nil)
 }
 
 // stopServing gives pending requests serverTimeout to end, and closes the client and probe ports. It also works after

@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 	"holdfast/internal/cluster/survey"
 	"holdfast/internal/daemon/wiring"
 	"holdfast/internal/feature/recovery/takeover"
+	"holdfast/internal/lib/abandon"
 	"holdfast/internal/lib/crypt"
 	"holdfast/internal/lib/directory"
 	"holdfast/internal/lib/shell"
@@ -23,7 +25,8 @@ const placeTimeout = 10 * time.Second
 // Survivor is a stopped member on which "holdfast recover" runs. Its directory stays locked until Close.
 type Survivor struct {
 	*wiring.Stopped
-	m *Member
+	m         *Member
+	abandoned bool // work on the store has not ended, so Close must leave it open
 }
 
 // OpenSurvivor opens the data directory of a stopped member. c has the settings with which that member starts.
@@ -51,7 +54,7 @@ func OpenSurvivor(ctx context.Context, c Config, o Options) (_ *Survivor, err er
 		return nil, err
 	}
 	s.Stopped, err = wiring.OpenStopped(&m.config, wiring.Options{FS: m.fs, Logger: m.logger, Keys: m.keys,
-		Sizes: o.Sizes, Canceled: ctx.Err, Peers: m.place.list.List, ListedURL: m.place.url})
+		Sizes: o.Sizes, Canceled: ctx.Err, Failed: m.fail, Peers: m.place.list.List, ListedURL: m.place.url})
 	return s, err
 }
 
@@ -71,7 +74,16 @@ func (s *Survivor) Propose(ctx context.Context, choice takeover.Choice) (takeove
 	if err := s.m.certs.prepareForPeers(); err != nil {
 		return takeover.Proposal{}, err
 	}
-	facts, err := s.Examine(ctx, s.m.surveyClient())
+	// A failure of the store ends the wait as the end of ctx does; see package abandon.
+	var waiting context.Context
+	waiting, s.m.interrupt = context.WithCancel(ctx)
+	defer s.m.interrupt()
+	var facts takeover.Facts
+	var err error
+	examine := func() { facts, err = s.Examine(ctx, s.m.surveyClient()) }
+	if s.abandoned = !abandon.Run(waiting, stopGrace, examine, nil); s.abandoned {
+		return takeover.Proposal{}, cmp.Or(s.m.Err(), ctx.Err())
+	}
 	if err != nil {
 		return takeover.Proposal{}, err
 	}
@@ -80,6 +92,9 @@ func (s *Survivor) Propose(ctx context.Context, choice takeover.Choice) (takeove
 
 // Close unlocks the directory.
 func (s *Survivor) Close() {
+	if s.abandoned {
+		return
+	}
 	if s.Stopped != nil {
 		s.Stopped.Close()
 	}

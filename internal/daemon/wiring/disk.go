@@ -33,9 +33,10 @@ func (m *Member) DiskBytes() uint64 { return m.diskBytes }
 const mergePause = time.Second
 
 // postponeMerge delays the retry of a compaction that did not fit on the disk. It warns at most once a minute.
-func (m *Member) postponeMerge(closing <-chan struct{}) {
+func (m *Member) postponeMerge(missing uint64, closing <-chan struct{}) {
 	if now, last := time.Now().Unix(), m.postponed.Load(); now-last >= 60 && m.postponed.CompareAndSwap(last, now) {
-		m.o.Logger.Warn("a merge of the store's tables needs more disk space and will be retried later: delete and compact keys, or enlarge the disk")
+		m.o.Logger.Warn("a merge of the store's tables needs more disk space and will be retried later: "+
+			"free that space, delete and compact keys, or enlarge the disk", zap.Uint64("missing-bytes", missing))
 	}
 	select {
 	case <-time.After(mergePause):

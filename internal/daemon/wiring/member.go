@@ -80,6 +80,9 @@ type Options struct {
 	Opened func(*datadir.Dir) error
 	// Canceled, if not nil, is called during long steps of Open. Its error ends the start.
 	Canceled func() error
+	// Failed, if not nil, is called at once if the store fails before the node exists. Open may then never return; see
+	// package abandon. Failed must not block.
+	Failed func(error)
 
 	// Bootstrap is called if the directory is empty, and decides how the member begins. If nil, the
 	// member belongs to the new cluster that the configuration lists.
@@ -210,7 +213,7 @@ func Open(c *config.Config, o Options) (*Member, error) {
 	m := newMember(c, o)
 	if err := m.open(); err != nil {
 		m.Close(false)
-		return nil, err
+		return nil, m.explainFullDisk(err)
 	}
 	return m, nil
 }
@@ -301,7 +304,7 @@ func (m *Member) open() error {
 		SnapshotTables:  m.o.Sizes.SnapshotTables,
 		Sweeping:        m.o.Sweeping,
 		Stores:          stores,
-		Observer:        m.guard,
+		Observer:        adviser{m.guard, m},
 		OnApplied:       append([]func(*machine.Pending){m.times.OnApplied, m.recent.OnApplied}, m.o.OnApplied...),
 		Events:          m.o.Events,
 		BeforeApply:     m.o.BeforeApply,
@@ -593,7 +596,7 @@ func (m *Member) Stop() {
 // withAdvice adds to an error of opening the log or the store what an operator can do. Damage of the log already has
 // advice. If the operating system has refused something, nothing is damaged, and the advice is to remove the cause.
 func withAdvice(err error) error {
-	if _, ok := errors.AsType[*wal.Corruption](err); ok {
+	if _, ok := errors.AsType[*wal.Corruption](err); ok || isFullDisk(err) { // see explainFullDisk
 		return err
 	}
 	if errors.Is(err, store.ErrNewer) || errors.Is(err, wal.ErrNewerFormat) {
@@ -603,7 +606,6 @@ func withAdvice(err error) error {
 		errnos []syscall.Errno
 		advice string
 	}{
-		{[]syscall.Errno{syscall.ENOSPC, syscall.EDQUOT}, "free up space on the disk of the data directory"},
 		{[]syscall.Errno{syscall.EACCES, syscall.EPERM, syscall.EROFS}, "make the member's user the owner of the data directory and its contents"},
 		{[]syscall.Errno{syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM}, "raise that system limit"},
 	} {
@@ -634,6 +636,8 @@ func (m *Member) storeFailed(err error) {
 	m.mu.Unlock()
 	if fail != nil {
 		fail(err)
+	} else if m.o.Failed != nil {
+		m.o.Failed(m.explainFullDisk(err))
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/lib/directory"
 	"holdfast/internal/lib/filelimit"
+	"holdfast/internal/lib/namedfs"
 	"holdfast/internal/storage/datadir"
 	"holdfast/internal/storage/keepfs"
 )
@@ -17,14 +18,17 @@ import (
 const presentInterval = time.Second
 
 // keepFiles sets m.files, and puts it on top of a real disk. A test with a simulated disk may bring its own.
+// Every file of the member lies on the result, so this is also where errors get the names of their files.
 func (m *Member) keepFiles() {
 	if own, ok := m.o.FS.(*keepfs.FS); ok {
 		m.files = own
 		return
 	}
+	_, onDisk := m.o.FS.(directory.Pinner)
+	m.o.FS = namedfs.New(m.o.FS)
 	// The queue lies below keepfs, which may give a file another descriptor.
 	m.files = keepfs.New(m.debt.queue.FS(m.o.FS), m.o.Logger, filelimit.Reserved()/4)
-	if _, onDisk := m.o.FS.(directory.Pinner); onDisk {
+	if onDisk {
 		m.o.FS = m.files
 	}
 }

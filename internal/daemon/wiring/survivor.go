@@ -38,7 +38,7 @@ func OpenStopped(c *config.Config, o Options) (*Stopped, error) {
 	}
 	if err != nil {
 		m.Close(false)
-		return nil, err
+		return nil, m.explainFullDisk(err)
 	}
 	return &Stopped{m}, nil
 }
@@ -52,7 +52,7 @@ func (s *Stopped) Examine(ctx context.Context, network survey.Network) (f takeov
 	m := s.m
 	m.fitDisk()
 	if err := m.openData(); err != nil {
-		return f, err
+		return f, m.explainFullDisk(err)
 	}
 	if plan := m.marks.Recovery; plan.ID != 0 && !m.recoveryWaits() {
 		return f, errRecoveryBegun

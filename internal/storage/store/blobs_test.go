@@ -77,7 +77,7 @@ func blobNames(db *DB) []string {
 func withLargeValues(t *testing.T, fs vfs.FS) *DB {
 	t.Helper()
 	mustAll(t, Create(fs, "data/store", testIdentity, nil))
-	db := testOpen(t, fs, Options{MemTableBytes: 256 << 10, Postpone: func(<-chan struct{}) {}})
+	db := testOpen(t, fs, Options{MemTableBytes: 256 << 10, Postpone: func(uint64, <-chan struct{}) {}})
 	for i := range largeRecords {
 		mustAll(t, db.Set(filledKey(i), largeValue(i), pebble.NoSync))
 	}

@@ -26,7 +26,7 @@ type diskSpace struct {
 	dir          string
 	levelBytes   uint64 // Options.LevelBytes
 	reserveBytes uint64 // Options.ReserveBytes
-	postpone     func(closing <-chan struct{})
+	postpone     func(missing uint64, closing <-chan struct{})
 
 	mergeState
 

@@ -52,9 +52,10 @@ type Options struct {
 	SerialCompactions func() bool
 
 	// Postpone is called before the next merge writes, when one was given up for lack of disk space.
+	// missing is how many more bytes must be free, so that the merge certainly fits.
 	// Unlike the other callbacks it blocks: for a while, or until closing is closed. If it is nil,
 	// merges are never given up, and one that fills the disk is a failure of the store.
-	Postpone func(closing <-chan struct{})
+	Postpone func(missing uint64, closing <-chan struct{})
 
 	Logf      func(format string, args ...any) // receives Pebble's rare error messages; nil drops them
 	OnFailure func(error)                      // called once, on failure; the member must stop

@@ -60,7 +60,7 @@ func filled(t *testing.T, disk *smallDisk) *DB {
 	}
 	db := testOpen(t, disk, Options{
 		MemTableBytes: 256 << 10, LevelBytes: 512 << 10,
-		Postpone:  func(<-chan struct{}) {},
+		Postpone:  func(uint64, <-chan struct{}) {},
 		OnFailure: func(err error) { t.Errorf("the store has failed: %v", err) },
 	})
 	noise, value := rand.NewChaCha8([32]byte{}), make([]byte, 4000)
@@ -151,7 +151,7 @@ func TestBytesAfterClose(t *testing.T) {
 
 // overfill adds flushes of random records all over a filled store, without any merge. It then opens the store with this
 // many bytes free. Each pause after a merge was given up calls postpone.
-func overfill(t *testing.T, disk *smallDisk, flushes int, free int64, postpone func(<-chan struct{})) *DB {
+func overfill(t *testing.T, disk *smallDisk, flushes int, free int64, postpone func(uint64, <-chan struct{})) *DB {
 	t.Helper()
 	mustAll(t, filled(t, disk).Close(true))
 	db := testOpen(t, disk, Options{ManualCompactions: true})
@@ -170,7 +170,7 @@ func overfill(t *testing.T, disk *smallDisk, flushes int, free int64, postpone f
 // A merge that only balances levels does not start if it cannot fit. So it causes no pause, and others get their turn.
 func TestOversizedMergeDoesNotStart(t *testing.T) {
 	disk := newSmallDisk(1 << 30)
-	db := overfill(t, disk, 8, 6<<20, func(<-chan struct{}) { t.Error("a merge has started and was given up") })
+	db := overfill(t, disk, 8, 6<<20, func(uint64, <-chan struct{}) { t.Error("a merge has started and was given up") })
 	for db.Metrics().Levels[0].TablesCount >= 8 { // until Pebble has merged level 0 within itself instead
 		<-db.Changed()
 	}
@@ -181,17 +181,21 @@ func TestOversizedMergeDoesNotStart(t *testing.T) {
 
 // If Pebble repeats a merge that does not fit, the store says so. The room that it asks for ends that.
 func TestBlockedMergesAreReported(t *testing.T) {
-	disk, paused := newSmallDisk(1<<30), make(chan struct{})
-	db := overfill(t, disk, 8, 1500<<10, func(closing <-chan struct{}) {
+	disk, paused := newSmallDisk(1<<30), make(chan uint64)
+	db := overfill(t, disk, 8, 1500<<10, func(missing uint64, closing <-chan struct{}) {
 		for range 2 { // the test looks at the store in between
 			select {
-			case paused <- struct{}{}:
+			case paused <- missing:
 			case <-closing:
 			}
 		}
 	})
-	if <-paused; !db.MergesBlocked() {
+	missing := <-paused
+	if !db.MergesBlocked() {
 		t.Error("the store does not report that its merges are blocked")
+	}
+	if missing == 0 || db.Free()+missing > db.RoomToReclaim()+db.LevelBytes() {
+		t.Errorf("the store misses %d bytes beside %d, but asks for %d", missing, db.Free(), db.RoomToReclaim())
 	}
 	disk.size.Store(disk.used() + int64(db.RoomToReclaim()))
 	for <-paused; db.MergesBlocked(); {

@@ -17,7 +17,7 @@ import (
 // shrinkOptions have a reserve that no disk of these tests reaches, so waste is freed only by shrinking files.
 var shrinkOptions = Options{
 	MemTableBytes: 256 << 10, LevelBytes: 1 << 20, ReserveBytes: 1 << 63,
-	Postpone: func(<-chan struct{}) {},
+	Postpone: func(uint64, <-chan struct{}) {},
 }
 
 // withWaste writes large values in random order, deletes every second, merges the deletions, and closes the store.

@@ -1,0 +1,45 @@
+package wiring
+
+import (
+	"errors"
+	"fmt"
+	"syscall"
+
+	"holdfast/internal/cluster/integrity"
+	"holdfast/internal/lib/shell"
+)
+
+// If another program has taken the reserve, a write that cannot be given up may fail. The member then stops, and its
+// error says how much room the next start needs.
+
+// isFullDisk reports whether the file system has refused a write for lack of space.
+func isFullDisk(err error) bool {
+	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
+}
+
+// explainFullDisk adds to the error of a full disk how much room the member needs. It returns other errors unchanged.
+// It uses neither the store nor a lock, because it is called when the store has failed.
+func (m *Member) explainFullDisk(err error) error {
+	if !isFullDisk(err) {
+		return err
+	}
+	room := "some space"
+	if need := m.roomToRun(); need > 0 { // it is unknown until the data directory is open
+		room = shell.Size(int64(need + need/10)) // the printed size is rounded, and must be enough
+	}
+	return fmt.Errorf("%w; nothing is lost: make %s free on that disk, and start the member again", err, room)
+}
+
+// roomToRun returns the free disk space with which the member starts and applies its log.
+func (m *Member) roomToRun() uint64 { return m.minFree }
+
+// adviser is the node's Observer. It adds the advice for a full disk to that of the guard.
+type adviser struct {
+	*integrity.Guard
+	member *Member
+}
+
+// Advise implements node.Observer.
+func (a adviser) Advise(failure error) error {
+	return a.member.explainFullDisk(a.Guard.Advise(failure))
+}
