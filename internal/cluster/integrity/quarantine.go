@@ -94,6 +94,15 @@ func (g *Guard) repairable() bool {
 	return q.mu.cause != "" || q.mu.alarmed || q.mu.doubtful
 }
 
+// singledOut reports whether this member's state is the wrong one: it is in quarantine, or has a CORRUPT alarm while a
+// majority agrees.
+func (g *Guard) singledOut() bool {
+	q := &g.quarantine
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.mu.cause != "" || q.mu.alarmed && !q.mu.doubtful
+}
+
 // enterQuarantine makes the member refuse clients and leadership until it is repaired, has its CORRUPT alarm raised,
 // and records the cause on disk. Only the first cause counts.
 func (g *Guard) enterQuarantine(cause string) {

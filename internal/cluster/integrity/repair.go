@@ -10,6 +10,7 @@ import (
 	"go.uber.org/zap"
 
 	"holdfast/internal/cluster/integrity/digest"
+	"holdfast/internal/cluster/snapshot"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
 )
@@ -49,7 +50,7 @@ func (g *Guard) Repair(ctx context.Context) (Repaired, error) {
 	}
 	defer g.repairing.Store(false)
 	g.Logger.Info("fetching a new copy of this member's state", zap.String("cause", g.Quarantine()))
-	if err := g.node.Snapshots.Refetch(ctx); err != nil {
+	if err := g.fetch(ctx); err != nil {
 		return Repaired{}, fmt.Errorf("fetch a new copy of the state: %w", err)
 	}
 	r := Repaired{}
@@ -67,6 +68,18 @@ func (g *Guard) Repair(ctx context.Context) (Repaired, error) {
 	g.Logger.Info("this member's state agrees with the majority's again; serving requests", zap.Uint64("index", uint64(r.Index)),
 		zap.Int64("revision", int64(r.Revision)), zap.Duration("took", r.Took))
 	return r, nil
+}
+
+// fetch replaces the member's state by the leader's. If the disk has no room for both, it deletes the member's keys
+// first. It does not do that while no majority agrees, because they may be the right ones.
+func (g *Guard) fetch(ctx context.Context) error {
+	err := g.node.Snapshots.Refetch(ctx)
+	if !errors.Is(err, snapshot.ErrNoRoom) || !g.singledOut() {
+		return err
+	}
+	// An alarm alone can be disarmed, but a member without keys must not serve again before a repair has ended.
+	g.enterQuarantine(g.Quarantine())
+	return g.node.Snapshots.RefetchInPlace(ctx, g.Quarantine())
 }
 
 // waitConfirmed waits until the majority confirms the member's digest at an entry after the adoption of the new state.

@@ -84,7 +84,13 @@ func (w *writer) install(in *incomingSnapshot, keepLog bool) error {
 		return errors.Join(err, closeStore(in.machine))
 	}
 	invariant.Check(in.machine.Applied().Index >= in.at.Index, "a store has gone back to entry %d", in.machine.Applied().Index)
-	w.replaceMachine(in.machine, old)
+	applied := in.machine.State()
+	w.replaceMachine(in.machine, old, false)
+	n.metrics.snapshotsAdopted.Inc()
+	n.Events.Report(event.Snapshot, "%v replaced its store by a snapshot from another member, at revision %d",
+		n.Identity.Member, applied.Revision)
+	n.Logger.Info("installed a snapshot", zap.Uint64("index", uint64(applied.Position.Index)), zap.Uint64("term", uint64(applied.Position.Term)),
+		zap.Int64("revision", int64(applied.Revision)))
 	in.refetch.finish(nil)
 	return nil
 }
@@ -113,8 +119,8 @@ func (w *writer) switchStore(in *incomingSnapshot, keepLog bool) error {
 }
 
 // replaceMachine makes m the current machine for all readers. The applier must be parked. oldName
-// is the directory of the previous store.
-func (w *writer) replaceMachine(m *machine.Machine, oldName string) {
+// is the directory of the previous store. With discard, no entries are applied to m.
+func (w *writer) replaceMachine(m *machine.Machine, oldName string, discard bool) {
 	n := w.node
 	old := n.Replica.Machine()
 	// The snapshot may or may not include the commands that are under way, so their outcome is unknown.
@@ -122,21 +128,16 @@ func (w *writer) replaceMachine(m *machine.Machine, oldName string) {
 	n.Replica.Adopt(m)
 	replaced := n.current.Swap(newHandle(n.life, m))
 	n.lookahead.reset()
-	n.Trust.SetDiscarding(false)
+	n.Trust.SetDiscarding(discard)
 	applied := m.State()
 	n.applied.Store(&applied)
 	n.Peers.updateTransport()
 	n.metrics.applied(applied)
-	n.metrics.snapshotsAdopted.Inc()
 	n.hub.Rebase(m.KV())
 	n.Observer.Adopted()
 	n.applier.notifyChanges()
 	replaced.cancel(store.ErrReplaced) // the maintenance moves to the new store
 	n.stores.retire(oldName, old)
 	n.stores.removeUnfinished()
-	n.Events.Report(event.Snapshot, "%v replaced its store by a snapshot from another member, at revision %d",
-		n.Identity.Member, applied.Revision)
-	n.Logger.Info("installed a snapshot", zap.Uint64("index", uint64(applied.Position.Index)), zap.Uint64("term", uint64(applied.Position.Term)),
-		zap.Int64("revision", int64(applied.Revision)))
 	n.loop.signal()
 }

@@ -164,8 +164,12 @@ func (in *incomingSnapshot) prepare() (err error) {
 		in.mu.ended = err
 		return err
 	}
-	in.mu.builder = snapshot.NewBuilder(n.FS, in.path, n.Identity, snapshot.Expected{ID: in.id, Cluster: n.Identity.Cluster, Position: in.at},
-		snapshot.BuilderOptions{Reserve: n.Space.snapshotReserve(), TableBytes: n.SnapshotTables, Partial: in.mu.partial})
+	o := snapshot.BuilderOptions{Reserve: n.Space.snapshotReserve(), TableBytes: n.SnapshotTables, Partial: in.mu.partial}
+	if in.refetch != nil && in.refetch.inPlace {
+		o.Reserve, o.TryAnySize = n.MinFreeBytes/inPlaceShare, true
+	}
+	want := snapshot.Expected{ID: in.id, Cluster: n.Identity.Cluster, Position: in.at}
+	in.mu.builder = snapshot.NewBuilder(n.FS, in.path, n.Identity, want, o)
 	return nil
 }
 

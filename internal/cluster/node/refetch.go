@@ -32,6 +32,7 @@ var ErrRefetch = errors.New("the state of the leader could not be fetched")
 type refetch struct {
 	id      uint64
 	from    ident.MemberID
+	inPlace bool
 	offered atomic.Bool // it was offered; from then on the transport completes it or gives it up
 	once    sync.Once
 	done    chan error
@@ -52,7 +53,13 @@ func (r *refetch) finish(err error) {
 // meantime the member continues to store the log, to vote, and to apply entries unless SetDiscarding
 // forbids it. The log is not truncated. The errors are ErrNoLeader, ErrTooManyRequests if another
 // Refetch is running, ErrRefetch with the reason, ErrStopped, and that of ctx.
-func (s *Snapshots) Refetch(ctx context.Context) error {
+func (s *Snapshots) Refetch(ctx context.Context) error { return s.refetch(ctx, false) }
+
+// errNotSent means that the leader has not agreed to send a snapshot.
+var errNotSent = errors.New("no snapshot was sent by member")
+
+// refetch is Refetch. inPlace says that the old store has made room already; see inplace.go.
+func (s *Snapshots) refetch(ctx context.Context, inPlace bool) error {
 	n := s.node
 	status := n.Status()
 	switch {
@@ -68,7 +75,7 @@ func (s *Snapshots) Refetch(ctx context.Context) error {
 		s.mu.Unlock()
 		return fmt.Errorf("%w: the state is being fetched already", ErrTooManyRequests)
 	}
-	r := &refetch{id: s.newID(), from: status.Leader, done: make(chan error, 1)}
+	r := &refetch{id: s.newID(), from: status.Leader, inPlace: inPlace, done: make(chan error, 1)}
 	s.mu.refetch = r
 	s.mu.Unlock()
 	defer func() {
@@ -78,7 +85,7 @@ func (s *Snapshots) Refetch(ctx context.Context) error {
 	}()
 	request := binary.BigEndian.AppendUint64([]byte{callSnapshotVersion}, r.id)
 	if _, err := n.Transport.Call(ctx, r.from, CallSnapshot, request); err != nil {
-		return fmt.Errorf("%w: ask member %v: %w", ErrRefetch, r.from, err)
+		return fmt.Errorf("%w: %w %v: %w", ErrRefetch, errNotSent, r.from, err)
 	}
 	late := n.Clock.NewTimer(snapshotOfferTimeout)
 	defer late.Stop()

@@ -39,6 +39,9 @@ type BuilderOptions struct {
 	// Reserve is the disk space in bytes that must stay free. It is checked with the size of the snapshot before
 	// anything is written. If the file system does not report its free space, there is no check.
 	Reserve uint64
+	// TryAnySize leaves that first check out, because the size in the header ignores compression and includes garbage.
+	// The transfer still ends if it leaves less than half of Reserve.
+	TryAnySize bool
 	// TableBytes is the size at which a table is finished; 0 means 64 MiB.
 	TableBytes uint64
 	// Partial is the data of earlier transfers in the directory; nil if the directory is new.
@@ -116,9 +119,12 @@ func (b *Builder) head(h Header) error {
 	if b.options.Partial != nil {
 		reclaimable = b.options.Partial.Bytes()
 	}
-	if usage, err := directory.Usage(b.fs, b.dir); err == nil && (usage.AvailBytes+reclaimable < b.options.Reserve || usage.AvailBytes+reclaimable-b.options.Reserve < h.Bytes) {
+	usage, err := directory.Usage(b.fs, b.dir)
+	room := usage.AvailBytes + reclaimable
+	fits := room >= b.options.Reserve && room-b.options.Reserve >= h.Bytes
+	if err == nil && !fits && !b.options.TryAnySize {
 		return fmt.Errorf("%w: it takes about %d bytes and %d have to stay free, but only %d are; make room at %s, or move the "+
-			"data directory to a larger disk", ErrNoRoom, h.Bytes, b.options.Reserve, usage.AvailBytes+reclaimable,
+			"data directory to a larger disk", ErrNoRoom, h.Bytes, b.options.Reserve, room,
 			b.fs.PathDir(b.dir))
 	}
 	// Finished tables survive a power cut, so the names of their directories must be durable too.
@@ -146,8 +152,8 @@ const checkBytes = 1 << 20
 // estimate, and the disk has other users.
 func (b *Builder) checkSpace() error {
 	if usage, err := directory.Usage(b.fs, b.dir); err == nil && usage.AvailBytes < b.options.Reserve/2 {
-		return fmt.Errorf("%w: only %d bytes are still free; make room at %s, or move the data directory to a larger disk",
-			ErrNoRoom, usage.AvailBytes, b.fs.PathDir(b.dir))
+		return fmt.Errorf("%w: it takes about %d bytes, and only %d bytes are still free; make room at %s, or move "+
+			"the data directory to a larger disk", ErrNoRoom, b.Header().Bytes, usage.AvailBytes, b.fs.PathDir(b.dir))
 	}
 	return nil
 }

@@ -277,7 +277,8 @@ func (m *Member) open() error {
 			Cause:   quarantine.Cause,
 			Damaged: quarantine.Damaged,
 			Keep: func(cause string, damaged bool) error {
-				return stores.Locked(func() error { return dir.SetQuarantine(cause, damaged) })
+				// A repair may have installed a placeholder meanwhile, whose mark must stay that of a damaged store.
+				return stores.Locked(func() error { return dir.SetQuarantine(cause, damaged || m.node.Damaged()) })
 			},
 			Release: func() error { return stores.Locked(dir.EndQuarantine) },
 		},

@@ -19,7 +19,7 @@ import (
 //	| checksum 9b2c6e51                  |
 //	+------------------------------------+
 //
-// It is valid as long as that store is the current one. A cause may quote a key. So in an encrypted directory the file
+// It is valid until a later store is the current one. A cause may quote a key. So in an encrypted directory the file
 // has format 2, and its cause is encrypted and in base64.
 type Quarantine struct {
 	Store   string
@@ -63,7 +63,7 @@ func decodeQuarantine(path string, content []byte) (q Quarantine, err error) {
 }
 
 // Quarantine returns the mark which says that the current store is known to be wrong, and whether there is one. A mark
-// about another store is removed, because a repair has replaced that store. A read-only directory keeps it.
+// about an earlier store is removed, because a repair has replaced that store. A read-only directory keeps it.
 func (d *Dir) Quarantine() (q Quarantine, marked bool, err error) {
 	d.mustBeInitialized()
 	content, exists, err := d.readSealed(quarantineName)
@@ -73,7 +73,8 @@ func (d *Dir) Quarantine() (q Quarantine, marked bool, err error) {
 	if q, err = decodeQuarantine(d.join(quarantineName), content); err != nil {
 		return Quarantine{}, false, err
 	}
-	if q.Store == d.store {
+	marks, _ := storeNumber(q.Store)
+	if current, _ := storeNumber(d.store); marks >= current { // a later one is from SwitchToDamagedStore
 		if q.Cause, err = d.decryptCause(q.Cause); err != nil {
 			return Quarantine{}, false, &Corruption{d.join(quarantineName), lineOffset(content, 4), "the cause cannot be decrypted"}
 		}
@@ -87,6 +88,20 @@ func (d *Dir) Quarantine() (q Quarantine, marked bool, err error) {
 
 // SetQuarantine marks the current store as wrong. The mark is durable when it returns without an error.
 func (d *Dir) SetQuarantine(cause string, damaged bool) error {
+	return d.markStore(d.store, cause, damaged)
+}
+
+// SwitchToDamagedStore is SwitchStore for a store that must never be served, while the current one is wrong too. The
+// mark comes first and covers both, so a crash leaves neither without it.
+func (d *Dir) SwitchToDamagedStore(name, cause string) error {
+	if err := d.markStore(name, cause, true); err != nil {
+		return err
+	}
+	return d.SwitchStore(name)
+}
+
+// markStore writes the file QUARANTINE.
+func (d *Dir) markStore(name, cause string, damaged bool) error {
 	d.mustBeInitialized()
 	d.mustBeWritable()
 	cause = cause[:min(len(cause), maxCauseBytes)]
@@ -94,7 +109,7 @@ func (d *Dir) SetQuarantine(cause string, damaged bool) error {
 	if d.Encrypted() {
 		version, cause = encryptedFormat, base64.StdEncoding.EncodeToString(d.causeCipher().Seal(nil, nil, []byte(cause), nil))
 	}
-	return d.writeSealed(quarantineName, encodeQuarantine(version, Quarantine{d.store, damaged, cause}))
+	return d.writeSealed(quarantineName, encodeQuarantine(version, Quarantine{name, damaged, cause}))
 }
 
 func (d *Dir) causeCipher() cipher.AEAD { return d.key.AEAD("quarantine", nil) }

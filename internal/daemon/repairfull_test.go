@@ -1,0 +1,186 @@
+package daemon_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"holdfast/internal/daemon/wiring"
+	"holdfast/internal/testkit/membertest"
+)
+
+// wrongMember is a member in quarantine, on a disk that has much less room than its store takes.
+type wrongMember struct {
+	*membertest.Member
+	c      *membertest.Cluster
+	disk   *storeDisk
+	values map[string]string
+}
+
+// startWrongMember starts three members with 4 MB of keys. One gets a wrong value, and its disk keeps free bytes.
+func startWrongMember(t *testing.T, free int64) *wrongMember {
+	c := membertest.NewCluster(t, 3, fmt.Sprint("--min-free-bytes=", tightReserve))
+	for _, m := range c.Members {
+		m.FS = newStoreDisk(vfs.NewCrashableMem(), 1<<40)
+		m.Options.Sizes = wiring.Sizes{
+			SegmentBytes: tightReserve / 16, MemTableBytes: tightReserve / 16,
+			FlushLogBytes: tightReserve / 4, LevelBytes: tightReserve / 4, KeepLogBytes: tightReserve,
+		}
+	}
+	c.Start(c.Members...)
+	w := &wrongMember{Member: c.Others(c.Leader())[0], c: c, values: map[string]string{}}
+	w.disk = w.FS.(*storeDisk)
+	w.put(200)
+	c.MustRead(c.Client(w.Member), "key000", w.values["key000"])
+	w.Stop()
+	corruptValue(t, w.FS, "key050")
+	divergeStore(t, w.FS)
+	c.Start(w.Member)
+	w.put(1)
+	alarmed(c, c.Leader(), w.ID())
+	w.disk.size.Store(w.disk.used() + free)
+	return w
+}
+
+// put writes new keys through the other members.
+func (w *wrongMember) put(keys int) {
+	others := w.c.Client(w.c.Others(w.Member)...)
+	for range keys {
+		key := fmt.Sprintf("key%03d", len(w.values))
+		w.values[key] = randomText(20_000)
+		w.c.Put(others, key, w.values[key])
+	}
+}
+
+func (w *wrongMember) repair() error { return repairCall(within(w.c.T), w.c.Client(w.Member)) }
+
+// refuses reports whether the member refuses reads. If it does not, it must have the right values.
+func (w *wrongMember) refuses() (refused bool) {
+	w.c.T.Helper()
+	through := w.c.Client(w.Member)
+	w.c.Eventually("refuse or answer", func(ctx context.Context) error {
+		r, err := through.Get(ctx, "key", clientv3.WithPrefix(), clientv3.WithSerializable())
+		if refused = errors.Is(err, rpctypes.ErrCorrupt); refused {
+			return nil
+		} else if err != nil {
+			return err
+		}
+		if len(r.Kvs) < 200 {
+			w.c.T.Fatalf("it answers with %d keys", len(r.Kvs))
+		}
+		for _, kv := range r.Kvs {
+			if string(kv.Value) != w.values[string(kv.Key)] {
+				w.c.T.Fatalf("it answers with a wrong value of %s", kv.Key)
+			}
+		}
+		return nil
+	})
+	return refused
+}
+
+// checkRepaired gives the member room. It must then serve all keys.
+func (w *wrongMember) checkRepaired() {
+	w.c.T.Helper()
+	w.disk.size.Store(1 << 40)
+	w.put(1)
+	last := fmt.Sprintf("key%03d", len(w.values)-1)
+	w.c.MustRead(w.c.Client(w.Member), last, w.values[last])
+	if w.refuses() {
+		w.c.T.Error("the member is still in quarantine")
+	}
+	alarmed(w.c, w.Member, 0)
+}
+
+// TestRepairOnAFullDisk checks that a repair needs no room for a second store.
+func TestRepairOnAFullDisk(t *testing.T) {
+	for name, free := range map[string]int64{"above the reserve": 2 * tightReserve} {
+		membertest.RunVirtual(t, name, func(t *testing.T) {
+			w := startWrongMember(t, free)
+			time.Sleep(3 * time.Second)
+			w.put(25)
+			if err := w.repair(); err != nil {
+				t.Fatal(err)
+			}
+			if least, _ := w.disk.results(); least <= 0 {
+				t.Errorf("the repair has left %d bytes free", least)
+			}
+			w.checkRepaired()
+		})
+	}
+}
+
+// TestRepairWithoutRoomForOneStore checks that such a repair says what it needs. The member stays in quarantine across a
+// restart, and is repaired once it has room.
+func TestRepairWithoutRoomForOneStore(t *testing.T) {
+	membertest.Virtual(t, func(t *testing.T) {
+		w := startWrongMember(t, tightReserve/2)
+		time.Sleep(3 * time.Second)
+		w.put(150)
+		w.disk.size.Store(5 << 20) // the keys take 7 MB now
+		if err := w.repair(); err == nil || !strings.Contains(err.Error(), "it takes about") {
+			t.Fatalf("the repair says: %v", err)
+		}
+		w.Kill()
+		w.c.Start(w.Member)
+		if !w.refuses() {
+			t.Fatal("the member serves")
+		}
+		w.disk.size.Store(1 << 40)
+		w.c.Eventually("repair", func(context.Context) error { return w.repair() })
+		w.checkRepaired()
+	})
+}
+
+// TestPowerCutsWhileRepairingAFullDisk restarts the member from the disks that power cuts between the steps of such
+// a repair leave. It must refuse reads, and apply nothing to a store without keys.
+func TestPowerCutsWhileRepairingAFullDisk(t *testing.T) {
+	membertest.Virtual(t, func(t *testing.T) {
+		w := startWrongMember(t, 2*tightReserve)
+		images := make(chan *vfs.MemFS, 1000)
+		w.Stop()
+		w.FS = &switchCutter{w.disk, images}
+		w.c.Start(w.Member)
+		w.c.Eventually("repair", func(context.Context) error { return w.repair() })
+		if len(images) < 4 {
+			t.Fatalf("the repair has replaced only %d files", len(images))
+		}
+		// The images lack what the member has promised since, so only one that cannot reach the others may use them.
+		w.Stop()
+		w.c.Isolate(w.Member)
+		for range len(images) {
+			w.FS = newStoreDisk(<-images, 1<<40)
+			w.c.Start(w.Member)
+			if !w.refuses() {
+				t.Error("the member serves before its repair has ended")
+			}
+			if placeholder := w.Node().Applied().LiveKeys == 0; placeholder && !w.Node().Damaged() {
+				t.Error("the member applies entries to a store without keys")
+			}
+			w.Stop()
+		}
+	})
+}
+
+// switchCutter is a disk that keeps an image of itself before and after each replacement of QUARANTINE or STORE.
+type switchCutter struct {
+	*storeDisk
+	images chan<- *vfs.MemFS
+}
+
+func (d *switchCutter) Rename(from, to string) error {
+	if to != "data/QUARANTINE" && to != "data/STORE" {
+		return d.storeDisk.Rename(from, to)
+	}
+	d.images <- d.mem.CrashClone(vfs.CrashCloneCfg{})
+	err := d.storeDisk.Rename(from, to)
+	d.images <- d.mem.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: 100, RNG: rand.New(rand.NewPCG(1, 1))})
+	return err
+}
