@@ -99,9 +99,11 @@ func (w *wrongMember) checkRepaired() {
 	alarmed(w.c, w.Member, 0)
 }
 
-// TestRepairOnAFullDisk checks that a repair needs no room for a second store.
+// TestRepairOnAFullDisk checks that a repair needs no room for a second store, also if the member has stopped
+// taking entries, and if its disk is still full afterwards.
 func TestRepairOnAFullDisk(t *testing.T) {
-	for name, free := range map[string]int64{"above the reserve": 2 * tightReserve} {
+	room := map[string]int64{"above the reserve": 2 * tightReserve, "within it": tightReserve * 3 / 4}
+	for name, free := range room {
 		membertest.RunVirtual(t, name, func(t *testing.T) {
 			w := startWrongMember(t, free)
 			time.Sleep(3 * time.Second)

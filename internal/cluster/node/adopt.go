@@ -3,6 +3,7 @@ package node
 import (
 	"errors"
 	"fmt"
+	"math"
 
 	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
@@ -91,6 +92,11 @@ func (w *writer) install(in *incomingSnapshot, keepLog bool) error {
 		n.Identity.Member, applied.Revision)
 	n.Logger.Info("installed a snapshot", zap.Uint64("index", uint64(applied.Position.Index)), zap.Uint64("term", uint64(applied.Position.Term)),
 		zap.Int64("revision", int64(applied.Revision)))
+	if in.refetch != nil {
+		// A repair ends with entries that confirm the new state, also if the disk is still full. The check limits them.
+		n.Space.entryBytes.Store(math.MaxInt32)
+		n.Space.requestCheck()
+	}
 	in.refetch.finish(nil)
 	return nil
 }

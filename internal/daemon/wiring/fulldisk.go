@@ -25,7 +25,7 @@ func (m *Member) explainFullDisk(err error) error {
 	}
 	room := "some space"
 	if need := m.roomToRun(); need > 0 { // it is unknown until the data directory is open
-		room = shell.Size(int64(need + need/10)) // the printed size is rounded, and must be enough
+		room = "at least " + shell.Size(int64(need+need/10)) // the printed size may be rounded down
 	}
 	return fmt.Errorf("%w; nothing is lost: make %s free on that disk, and start the member again", err, room)
 }
