@@ -31,8 +31,8 @@ func checkHasPath(t *testing.T, err error) {
 	}
 }
 
-// TestStartErrorsNameTheirFiles lets the operations of a first and a second start fail in turn, with a bare EIO. A start
-// that fails because of that must name the file.
+// TestStartErrorsNameTheirFiles lets the operations of a first and a second start fail in turn, with a bare EIO. A
+// start that fails because of that must name the file.
 func TestStartErrorsNameTheirFiles(t *testing.T) {
 	t.Parallel()
 	used := vfs.NewCrashableMem()

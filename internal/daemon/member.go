@@ -144,7 +144,8 @@ type Member struct {
 var ErrRemoved = node.ErrRemoved
 
 // ErrStillOpen is returned by Start and Close if a part of the member does not end in time. The member has stopped
-// serving, and no acknowledged write is lost. But its files stay open, and its directory locked, until the process ends.
+// serving, and no acknowledged write is lost. But its files stay open, and its directory locked, until the process
+// ends.
 var ErrStillOpen = errors.New("the member has stopped serving, but a component did not shut down in time; its files stay open until the process exits")
 
 // closeTimeout is the time limit for closing the parts below the server. After a failure, a

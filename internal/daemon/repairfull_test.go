@@ -119,8 +119,8 @@ func TestRepairOnAFullDisk(t *testing.T) {
 	}
 }
 
-// TestRepairWithoutRoomForOneStore checks that such a repair says what it needs. The member stays in quarantine across a
-// restart, and is repaired once it has room.
+// TestRepairWithoutRoomForOneStore checks that such a repair says what it needs. The member stays in quarantine across
+// a restart, and is repaired once it has room.
 func TestRepairWithoutRoomForOneStore(t *testing.T) {
 	membertest.Virtual(t, func(t *testing.T) {
 		w := startWrongMember(t, tightReserve/2)

@@ -73,7 +73,8 @@ func TestStartDoesNotWaitForEver(t *testing.T) {
 	checkDeleted := func(t *testing.T, m *daemon.Member) {
 		t.Helper()
 		c := testClient(t, m.ClientEndpoints()[0])
-		if r, err := c.Get(within(t), "many/", clientv3.WithPrefix(), clientv3.WithLimit(1)); err != nil || r.Count != 0 {
+		r, err := c.Get(within(t), "many/", clientv3.WithPrefix(), clientv3.WithLimit(1))
+		if err != nil || r.Count != 0 {
 			t.Errorf("the next start has not completed the deletion: %v, %v", r, err)
 		}
 	}

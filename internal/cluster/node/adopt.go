@@ -90,8 +90,8 @@ func (w *writer) install(in *incomingSnapshot, keepLog bool) error {
 	n.metrics.snapshotsAdopted.Inc()
 	n.Events.Report(event.Snapshot, "%v replaced its store by a snapshot from another member, at revision %d",
 		n.Identity.Member, applied.Revision)
-	n.Logger.Info("installed a snapshot", zap.Uint64("index", uint64(applied.Position.Index)), zap.Uint64("term", uint64(applied.Position.Term)),
-		zap.Int64("revision", int64(applied.Revision)))
+	n.Logger.Info("installed a snapshot", zap.Uint64("index", uint64(applied.Position.Index)),
+		zap.Uint64("term", uint64(applied.Position.Term)), zap.Int64("revision", int64(applied.Revision)))
 	if in.refetch != nil {
 		// A repair ends with entries that confirm the new state, also if the disk is still full. The check limits them.
 		n.Space.entryBytes.Store(math.MaxInt32)

@@ -164,7 +164,8 @@ func (in *incomingSnapshot) prepare() (err error) {
 		in.mu.ended = err
 		return err
 	}
-	o := snapshot.BuilderOptions{Reserve: n.Space.snapshotReserve(), TableBytes: n.SnapshotTables, Partial: in.mu.partial}
+	o := snapshot.BuilderOptions{TableBytes: n.SnapshotTables, Partial: in.mu.partial}
+	o.Reserve = n.Space.snapshotReserve()
 	if in.refetch != nil && in.refetch.inPlace {
 		o.Reserve, o.TryAnySize = n.MinFreeBytes/inPlaceShare, true
 	}

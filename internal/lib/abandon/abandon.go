@@ -19,7 +19,7 @@ import (
 // Run calls work on another goroutine, and waits until it returns. Once ctx has ended, Run waits for at most grace, and
 // then abandons the work. It reports whether the work has returned; only then may the caller read its results.
 //
-// If abandoned work returns after all, its goroutine calls late, which releases what the work has made. late may be nil.
+// If abandoned work returns after all, its goroutine calls late, which releases its results. late may be nil.
 func Run(ctx context.Context, grace time.Duration, work, late func()) (returned bool) {
 	// done has no buffer, so either Run receives from it or late is called, and never both.
 	done, abandoned := make(chan struct{}), make(chan struct{})

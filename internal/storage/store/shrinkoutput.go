@@ -54,7 +54,7 @@ func (g *guardedFS) createShrinkOutput(name string) (vfs.File, error) {
 	return output, nil
 }
 
-// The pieces in which reserve takes space are multiples of leastPiece, and one part in pieceShare of what precedes them.
+// The pieces that reserve takes are multiples of leastPiece, and one part in pieceShare of what precedes them.
 const (
 	leastPiece = 64 << 10
 	pieceShare = 32

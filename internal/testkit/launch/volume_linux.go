@@ -36,7 +36,8 @@ func MountVolume(parent, fileSystem string, bytes int64) (*Volume, error) {
 		return nil, fmt.Errorf("a loop device: %w", ErrNotInKernel)
 	}
 	v, image := &Volume{filepath.Join(parent, "volume")}, filepath.Join(parent, "image")
-	if err := errors.Join(os.Mkdir(v.Dir, 0o700), os.WriteFile(image, nil, 0o600), os.Truncate(image, bytes)); err != nil {
+	err := errors.Join(os.Mkdir(v.Dir, 0o700), os.WriteFile(image, nil, 0o600), os.Truncate(image, bytes))
+	if err != nil {
 		return nil, err
 	}
 	format := []string{"-q", image}

@@ -70,7 +70,8 @@ func (s *Stopped) export(ctx context.Context, d *datadir.Dir, scratch string, wi
 	if err := os.CopyFS(storeDir, os.DirFS(d.StoreDir())); err != nil {
 		return fmt.Errorf("copy the store: %w", err)
 	}
-	db, err := store.Open(d.Encrypting(namedfs.New(vfs.Default)), storeDir, d.Identity(), store.Options{OnFailure: fail})
+	fs := d.Encrypting(namedfs.New(vfs.Default))
+	db, err := store.Open(fs, storeDir, d.Identity(), store.Options{OnFailure: fail})
 	if err != nil {
 		return err
 	}

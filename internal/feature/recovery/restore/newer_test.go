@@ -74,7 +74,8 @@ func TestNewerBackup(t *testing.T) {
 // An archive of a newer machine version is refused. No file counts as unusable, so no other state is tried instead.
 func TestNewerArchive(t *testing.T) {
 	o := optionsFor(vfs.NewMem(), "a")
-	_, err := Archive(t.Context(), o, archive.Plan{Files: []archive.File{{}}, MachineVersion: machine.Latest() + 1}, nil)
+	plan := archive.Plan{Files: []archive.File{{}}, MachineVersion: machine.Latest() + 1}
+	_, err := Archive(t.Context(), o, plan, nil)
 	checkRefused(t, o, err, archive.ErrNewer)
 	if _, unusable := archive.UnusableFile(err); unusable {
 		t.Errorf("a file counts as unusable: %v", err)
