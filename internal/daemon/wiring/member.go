@@ -102,6 +102,8 @@ type Options struct {
 	ObjectStore func(place string) objstore.Store
 	// ManualCompactions switches Pebble's automatic compactions off. The caller compacts through store.DB.
 	ManualCompactions bool
+	// ManualReclaims is store.Options.ManualReclaims.
+	ManualReclaims bool
 	// LatestVersion is the newest machine version that the member claims to support; 0 means machine.Latest.
 	LatestVersion uint32
 	// Sweeping is node.Config.Sweeping.
@@ -421,6 +423,7 @@ func (m *Member) openStore(path string) (*store.DB, error) {
 		Postpone:          m.postponeMerge,
 
 		ManualCompactions: m.o.ManualCompactions || m.storeDamaged && path == m.dir.StoreDir(),
+		ManualReclaims:    m.o.ManualReclaims && (!m.storeDamaged || path != m.dir.StoreDir()),
 	})
 }
 

@@ -131,7 +131,7 @@ func oldestSnapshot(m *pebble.Metrics) SeqNum {
 	return SeqNum(m.Snapshots.EarliestSeqNum)
 }
 
-// Manual reports whether the store was opened with Options.ManualCompactions.
+// Manual reports whether the store was opened with Options.ManualCompactions, and without ManualReclaims.
 func (db *DB) Manual() bool { return db.manual }
 
 // Bytes is the size of a store on disk and in memory.

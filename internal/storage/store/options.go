@@ -45,6 +45,9 @@ type Options struct {
 	// ManualCompactions turns Pebble's automatic compactions off. Tables are then compacted only by
 	// calls of Compact, and Pebble does no background work as long as no memtable is full.
 	ManualCompactions bool
+	// ManualReclaims, with ManualCompactions, lets Merge, FreeWaste, Tidy and SeparateStep work all the same. They
+	// shrink no blob file, because only Pebble can begin that. The simulator uses it.
+	ManualReclaims bool
 
 	// SerialCompactions reports whether one compaction at a time is enough at the moment. If it is nil, there
 	// may be two unless the disk is nearly full. With one at a time, even a compaction that only

@@ -70,7 +70,7 @@ func (db *DB) purgeTables(ctx context.Context) error {
 // purgeBlobs replaces the blob files that may have a deleted value. It follows purgeTables, so no table refers to such
 // a value, and later merges cannot copy it: only the files that exist now may have one.
 func (db *DB) purgeBlobs(ctx context.Context) error {
-	if db.manual || db.roomToCopyValues() { // Pebble shrinks no file with Options.ManualCompactions
+	if !db.canShrink || db.roomToCopyValues() {
 		return db.rewriteAllBlobs(ctx)
 	}
 	old, err := db.blobFiles()

@@ -79,6 +79,7 @@ type DB struct {
 	skipped  atomic.Int64                    // wasted steps of scans; see NoteScan
 	untidy   atomic.Pointer[pebble.KeyRange] // what Tidy merges next
 
+	canShrink     bool // Pebble runs its blob file rewriter
 	garbage       garbageState
 	separation    separation
 	waitingPurges atomic.Int32
@@ -178,7 +179,8 @@ func openUnverified(fs vfs.FS, dir string, o Options, readOnly bool) (*DB, error
 	}
 	a.spans.db.Store(pdb)
 	return &DB{
-		DB: pdb, fs: fs, dir: dir, monitor: a, manual: o.ManualCompactions,
+		DB: pdb, fs: fs, dir: dir, monitor: a,
+		manual: o.ManualCompactions && !o.ManualReclaims, canShrink: !o.ManualCompactions,
 		readers: readers{none: make(chan struct{}, 1)},
 	}, nil
 }

@@ -24,6 +24,9 @@ func (db *DB) FreeWaste(ctx context.Context) error {
 	}
 	// The work goes on to half of the limits, so that the next few deletions do not start it again.
 	err := db.shrinkBlobs(ctx, func() (bool, error) {
+		if !db.canShrink {
+			return true, nil
+		}
 		m := db.Metrics()
 		if !bySpan && blobWaste(m) > usualWaste(m)/2 {
 			return false, nil
