@@ -61,6 +61,6 @@ $(long_suites):
 	@scripts/suites.sh note $@ passed
 
 $(gates):
-	@GATE=$@ scripts/release-check.sh
+	@env GATE=$@ scripts/release-check.sh
 
 include scripts/earlier-names.mk

@@ -30,7 +30,7 @@ describe() {
 			while ((getline line <durations) > 0) {
 				split(line, note, " ")
 				if (note[2] == "began") began[note[1]] = note[3]
-				if (note[2] != "passed") continue
+				if (note[2] != "passed" || !(note[1] in began)) continue
 				seconds = note[3] - began[note[1]]
 				last[note[1]] = seconds < 100 ? seconds " s" : int(seconds / 60 + 0.5) " min"
 			}

@@ -10,28 +10,31 @@ import (
 
 // extremes matches the metrics that rest on the slowest few requests of a run. Equal runs differ in them by multiples,
 // so only a promise of the manual judges them.
-var extremes = regexp.MustCompile(`longest|p99\.9|^beside |^put after `)
+var extremes = regexp.MustCompile(`longest|p99\.9|^beside |^put after |^writes stopped$`)
 
-// ofTheMachine matches the metrics that measure the disk or a link, and not a server.
-var ofTheMachine = regexp.MustCompile(`^fdatasync|^one sync$|^one round trip$`)
+// ofTheMachine matches the metrics that measure the disk, a link or an etcd, and not this build.
+var ofTheMachine = regexp.MustCompile(`^fdatasync|^one sync$|^one round trip$|^source's put p99$`)
 
-// asTime returns a figure as a time, and the difference that is noise. ok is false if the baseline does not judge it.
+// asTime returns a figure as a time in ms, and the difference that is noise. ok is false if
+// the baseline does not judge it.
 func asTime(l line, value float64) (time, noise float64, ok bool) {
 	noise = gate.MedianNoise
 	if strings.Contains(l.Metric, "p99") {
 		noise = gate.P99Noise
+	} else if strings.HasPrefix(l.Metric, "cpu") { // it contains no wait for a processor
+		noise = 0
 	}
 	switch {
 	case extremes.MatchString(l.Metric), ofTheMachine.MatchString(l.Metric):
 		return 0, 0, false
-	case l.Unit == "µs": // the CPU time of one operation, which is a mean of many
-		return value, 0, true
+	case l.Unit == "µs":
+		return value / 1000, noise, true
 	case l.Unit == "ms":
 		return value, noise, true
 	case l.Unit == "s":
 		return 1000 * value, noise, true
 	case strings.HasSuffix(l.Unit, "/s"):
-		return 1 / value, 0, true
+		return 1000 / value, 0, true
 	}
 	return 0, 0, false
 }

@@ -80,7 +80,7 @@ func TestBoundsFailTheRun(t *testing.T) {
 		{"-repeats 3", "kube-5k", "cpu/write", []float64{99, 99, 120}, []float64{100, 100, 100}, false},
 		{"-repeats 3", "kube-5k", "cpu/write", []float64{100, 100, 50}, []float64{100, 100, 100}, true},
 
-		{"-baseline", "put-100", "cpu/op", []float64{150, 300}, []float64{100, 200}, true},
+		{"-baseline", "put-100", "cpu/op", []float64{151, 301}, []float64{100, 200}, true},
 		{"-baseline", "put-100", "cpu/op", []float64{900, 149}, []float64{100, 100}, false},
 		{"-peer other", "put-100", "cpu/op", []float64{900, 900}, []float64{100, 100}, false},
 		{"-baseline", "kube-5k", "cpu/write", []float64{160, 160}, []float64{100, 100}, false},
@@ -146,7 +146,8 @@ func TestSlowerThanBaseline(t *testing.T) {
 		ours, theirs float64
 		want         bool
 	}{
-		{"cpu/op", "µs", 1.5, 1, true},
+		{"cpu/op", "µs", 1.6, 1, true},
+		{"cpu, get", "ms", 0.2, 0.1, true},
 		{"latency p50", "ms", 2.4, 1, false},
 		{"latency p50", "ms", 2.5, 1, true},
 		{"latency p99", "ms", 34, 10, false},

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"os"
 	"path/filepath"
 	"sync"
 	"time"
@@ -38,11 +39,16 @@ func (t *trial) startPair(ctx context.Context, members, keys int, flags func(dir
 		one.system = one.system.WithFlags(more...)
 		return one.filledCluster(ctx, members, keys)
 	}
-	var err error
+	// An earlier pair has left its archive or its audit file, which this one must not continue.
+	kept := filepath.Join(t.dir, "kept")
+	err := os.RemoveAll(kept)
+	if err != nil {
+		return nil, err
+	}
 	if p.without, err = start("without", nil); err != nil {
 		return nil, err
 	}
-	if p.with, err = start("with", flags(filepath.Join(t.dir, "kept"))); err != nil {
+	if p.with, err = start("with", flags(kept)); err != nil {
 		p.without.Close()
 		return nil, err
 	}
