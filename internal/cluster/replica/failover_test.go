@@ -180,3 +180,44 @@ func TestFailoverWithAbstention(t *testing.T) {
 		}
 	}
 }
+
+// A follower that is wrong about the end of its leader causes no election, and follows that leader again.
+func TestFailoverOfMistakenFollower(t *testing.T) {
+	peers := ledCluster(t, 3)
+	leader, mistaken := peers[0], peers[1]
+	term := leader.State().Term
+	if !mistaken.Gone(leader.id.Member, samePriority) {
+		t.Fatal("the follower begins no failover")
+	}
+	for _, now := range []time.Duration{1, time.Hour} {
+		swap(peers)
+		mistaken.ReleaseVotes(now, time.Second)
+	}
+	leader.Tick()
+	swap(peers)
+	if s := mistaken.State(); !leader.leads() || s.Term != term || s.Leader != leader.id.Member {
+		t.Errorf("the leader has %+v, the follower %+v", leader.State(), s)
+	}
+}
+
+// A follower with a shorter log leaves the election to the one with the longest, whatever their priorities are.
+func TestFailoverRanksByLog(t *testing.T) {
+	peers := ledCluster(t, 3)
+	old, longest, shorter := peers[0], peers[1], peers[2]
+	must(t, old.Propose(entry(2)))
+	swap(peers, shorter)
+	prefersShorter := func(id ident.MemberID) int {
+		if id == shorter.id.Member {
+			return 1
+		}
+		return 0
+	}
+	longest.Gone(old.id.Member, prefersShorter)
+	shorter.Gone(old.id.Member, prefersShorter)
+	swap(peers, old)
+	longest.ReleaseVotes(1, time.Second)
+	swap(peers, old)
+	if !longest.leads() {
+		t.Errorf("the follower with the longest log waits: %+v", longest.State())
+	}
+}
