@@ -255,7 +255,7 @@ func (d *Directory) disregards(a Answer, answers []Answer) bool {
 	})
 	// After a power cut, the names may be in the uncommitted part of the peer's log. Whom it has met is durable.
 	hasRun := a.hadQuorum() || a.Met[d.Member] != 0
-	lostQuorum := hasRun && !a.quorumIn(answers).Majority
+	lostQuorum := hasRun && !a.keepsQuorum(answers)
 	return (d.Restored || outsider) && !met && lostQuorum
 }
 

@@ -59,6 +59,16 @@ func (s *Status) quorumIn(answers []Answer) quorum.Verdict {
 	return quorum.Judge(views)
 }
 
+// keepsQuorum reports whether this member, which may be left over from an earlier cluster, still has a majority (V5).
+// The members of the later cluster must not count for it, although nothing may tell the two histories apart. So only
+// those count that it lists, and a restored one only if it has met that directory or was restored too.
+func (s *Status) keepsQuorum(answers []Answer) bool {
+	return s.quorumIn(filter(answers, func(a Answer) bool {
+		restoredSince := a.Restored && !s.Restored && s.Met[a.Member] == 0
+		return s.member(a.Member) != nil && !restoredSince
+	})).Majority
+}
+
 // QuorumAmong says whether any of the clusters that have given these answers has a working quorum.
 func QuorumAmong(answers []Answer) (v quorum.Verdict) {
 	for _, a := range answers {

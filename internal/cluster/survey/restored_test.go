@@ -33,3 +33,19 @@ func TestAdviceForRestoredBesideOldMembers(t *testing.T) {
 		}
 	}
 }
+
+// The members of a restored cluster are no quorum of a leftover member that has never met their ids (V5).
+func TestRestoredMembersAreNoQuorumOfLeftover(t *testing.T) {
+	restored := running(false, func(a *Answer) { a.Met, a.Restored = nil, true })
+	leftover := Status{Identity: founded(2, "a"), Members: restored[0].Members}
+	leftover.Met = nil
+	if leftover.keepsQuorum(restored) {
+		t.Error("restored members count for a member that was not restored")
+	}
+	if leftover.Restored = true; !leftover.keepsQuorum(restored) {
+		t.Error("restored members do not count for one that was restored with them")
+	}
+	if leftover.Members = leftover.Members[:1]; leftover.keepsQuorum(restored) {
+		t.Error("members count that it does not list")
+	}
+}

@@ -9,7 +9,7 @@ import (
 
 // This file has the surveys of a running member. The functions without a Network are pure.
 
-// OtherClusters returns the answers of another history at the peer URLs in the settings of a running member. It asks
+// OtherClusters returns the answers of another cluster at the peer URLs in the settings of a running member. It asks
 // only those that belong to none of its own members, because the transport checks these. --initial-cluster may be long
 // out of date, so it counts only for a member that is alone, and only if the other cluster has a member at its URL.
 //
@@ -73,7 +73,7 @@ func AskRival(ctx context.Context, network Network, own Status, urls []string) (
 			others = append(others, m.PeerURLs...)
 		}
 	}
-	return rival, rival.quorumIn(append(ask(others), rival)).Majority
+	return rival, rival.keepsQuorum(append(ask(others), rival))
 }
 
 // ReplacedIn returns the lineage of a running member whose recovery has replaced the history of this one (V6).

@@ -148,12 +148,12 @@ func (p Party) conclude(h hello, w helloReply, url string) error {
 	case other:
 		return fmt.Errorf("at %s is %w", url, peerDataLost(w.member))
 	case w.status == statusRemoved:
-		claim := fmt.Errorf("member %v at %s says: %w (member %v of cluster %v)",
-			w.member, url, ErrRemoved, h.from, h.cluster)
 		if p.Hello.Restored && p.Met[w.member] != w.incarnation { // two that have met share their history
-			return p.doubt(w.member, claim)
+			// The removal was that of an earlier directory. This one must stay, and tell the operator what to do.
+			return p.doubt(w.member, fmt.Errorf("member %v at %s has removed this id: %w", w.member, url, ErrDataLost))
 		}
-		return claim
+		return fmt.Errorf("member %v at %s says: %w (member %v of cluster %v)",
+			w.member, url, ErrRemoved, h.from, h.cluster)
 	case w.status == statusWrongCluster && sameID && relation == ident.Foreign:
 		return otherFirstState(w.member, w.versions.Restored)
 	case w.status == statusWrongCluster || !sameID:

@@ -51,7 +51,7 @@ func TestGreet(t *testing.T) {
 		"removed by another founding":  {[]change{removed, mutual}, "/, /lost"},
 		"a recovery":                   {[]change{recovery, stale, removed}, "surveys/surveys, surveys/surveys"},
 		"restored":                     {[]change{restored, stale}, "surveys lost/, surveys lost/"},
-		"restored, removed before":     {[]change{restored, removed}, "surveys removed/, records/records"},
+		"restored, removed before":     {[]change{restored, removed}, "surveys lost/, records/records"},
 		"restored, removed afterwards": {[]change{restored, removed, met}, "removed/, records/records"},
 		"restored and empty":           {[]change{restored, empty}, "/, /"},
 		"a stale non-member":           {[]change{outsider, stale}, "surveys/, surveys/"},
