@@ -1,7 +1,7 @@
 #!/bin/sh
 # Runs the simulator with new seeds for SIMULATION_MINUTES (default 10), SIMULATION_SEEDS (default 100) at a time. The
 # first seed is SIMULATION_FIRST, or derived from the time of day. The script stops at the first failure, which names
-# the seed and the command to repeat it.
+# the seed and the command to repeat it. Then it searches all orders of starts and faults for as many minutes.
 set -eu
 cd "$(dirname "$0")/.."
 minutes=${SIMULATION_MINUTES:-${SIM_MINUTES:-10}}
@@ -18,3 +18,4 @@ while [ "$(date +%s)" -lt "$end" ]; do
 	ran=$((ran + seeds))
 	echo "$ran seeds, the next is $first"
 done
+go test -count=1 -timeout=0 -v -run '^TestLongSearch$' ./internal/testkit/search -minutes="$minutes"

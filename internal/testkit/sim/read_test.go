@@ -40,8 +40,8 @@ func TestFollowerReads(t *testing.T) {
 }
 
 // readInJointConfiguration lets three voters become five. The leader's log hangs before the end of the joint
-// configuration, so only the others leave it. Three of them then elect a leader. The old leader and the reader are still
-// a majority of the outgoing voters.
+// configuration, so only the others leave it. Three of them then elect a leader. The old leader and the reader are
+// still a majority of the outgoing voters.
 func readInJointConfiguration(s *story) {
 	voters, observers := s.hosts[:3], s.hosts[3:]
 	s.giveRoles(voters, observers)
