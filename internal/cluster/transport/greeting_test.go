@@ -70,3 +70,32 @@ func TestGreet(t *testing.T) {
 		}
 	}
 }
+
+// A member that will not stop for a stale non-member says so, unless it was restored and may yet yield.
+func TestAnswerToStaleNonMember(t *testing.T) {
+	stale := Party{Identity: ident.Identity{Cluster: 7, Member: 2, Incarnation: 20}}
+	stale.Met = map[ident.MemberID]uint64{1: 99}
+	for restored, want := range map[bool]status{false: statusWrongCluster, true: statusDataLost} {
+		p := Party{Identity: ident.Identity{Cluster: 7, Member: 1, Incarnation: 10}, Outsider: true}
+		p.Hello.Restored = restored
+		if w, _ := p.answer(stale.hello(1, ClassUrgent)); w.status != want {
+			t.Errorf("restored: %v, the answer is %q", restored, w.status)
+		}
+	}
+}
+
+// A restored member and one that began empty are both told which of them is which (P10).
+func TestRefusalOfOtherFirstState(t *testing.T) {
+	restored := Party{Identity: ident.Identity{Cluster: 7, Member: 1, Incarnation: 10}, Hello: Hello{Restored: true}}
+	empty := Party{Identity: ident.Identity{Cluster: 7, Member: 2, Incarnation: 20}, Hello: Hello{BeganEmpty: true}}
+	for want, parties := range map[string][2]Party{
+		"this member was restored, but member 2 began empty": {restored, empty},
+		"member 1 was restored, but this member began empty": {empty, restored},
+	} {
+		h := parties[0].hello(parties[1].Identity.Member, ClassUrgent)
+		w, _ := parties[1].answer(h)
+		if err := parties[0].conclude(h, w, "URL"); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("the refusal is %v, want %q", err, want)
+		}
+	}
+}

@@ -151,3 +151,20 @@ func TestRespelledListKeepsTheNumberOfVoters(t *testing.T) {
 		t.Error("the fourth voter stays")
 	}
 }
+
+// A list that lacks the leader counts only if it has a connected voter, and no room for the silent one (H3).
+func TestListWithoutLeader(t *testing.T) {
+	members, _ := cluster("vvv")
+	r := Roll{Leader: 1, Members: members, Silent: map[ident.MemberID]time.Duration{3: ReplaceAfter}, MaxLearners: 1}
+	if r.List = []string{"x", "y"}; r.Unwanted(members[2]) {
+		t.Error("a list of other machines removes a member")
+	}
+	r.List = []string{"u2", "x", "y", "new"}
+	if change, err := Admit(r, "new", 9); err != nil || len(change.Steps) != 1 || r.Unwanted(members[2]) {
+		t.Errorf("a list with room for the silent voter removes it: %+v, %v", change, err)
+	}
+	r.List[0] = "u1"
+	if change, err := Admit(r, "new", 9); err != nil || len(change.Steps) != 2 {
+		t.Errorf("a list with the leader keeps the silent voter: %+v, %v", change, err)
+	}
+}
