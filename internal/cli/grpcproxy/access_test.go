@@ -46,7 +46,7 @@ func watchesResume(t *testing.T, member, endpoint string) {
 		return c
 	}
 	root := dial(t, member)
-	for _, name := range []string{"root", "alice"} {
+	for _, name := range []string{"root", "alice", "bob"} {
 		do(root.UserAdd(ctx, name, "p"))
 		do(root.RoleAdd(ctx, name))
 		do(root.UserGrantRole(ctx, name, name))
@@ -85,6 +85,18 @@ func watchesResume(t *testing.T, member, endpoint string) {
 	create := &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: []byte("kept")}}
 	do(nil, plain.Send(&pb.WatchRequest{RequestUnion: create}))
 	do(plain.Recv())
+	// Another user watches the same key, and must not share the watch (P3).
+	do(root.UserGrantRole(ctx, "bob", "alice"))
+	other := must[pb.Watch_WatchClient](t)(pb.NewWatchClient(as(endpoint, "bob").ActiveConnection()).Watch(ctx))
+	do(nil, other.Send(&pb.WatchRequest{RequestUnion: create}))
+	do(other.Recv())
+	do(root.UserDelete(ctx, "bob"))
+	delivers("after another user's deletion")
+	if r, err := other.Recv(); status.Code(err) != codes.Unavailable {
+		t.Errorf("the stream of the other user gets %v, %v", r, err)
+	}
+	do(plain.Recv())
+
 	do(root.UserDelete(ctx, "alice"))
 	ends("kept", rpctypes.ErrAuthFailed)
 	if r, err := plain.Recv(); status.Code(err) != codes.Unavailable {

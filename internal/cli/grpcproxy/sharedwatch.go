@@ -46,7 +46,8 @@ type watcher struct {
 // watch, so that no client sees events with another's permissions.
 func shareKey(ctx context.Context, r *pb.WatchCreateRequest) string {
 	sent, _ := metadata.FromOutgoingContext(ctx)
-	return fmt.Sprintf("%q %q %v %v %v %q", r.Key, r.RangeEnd, r.PrevKv, r.ProgressNotify, r.Filters, sent)
+	headers := map[string][]string(sent) // the String method of an MD hides the token
+	return fmt.Sprintf("%q %q %v %v %v %q", r.Key, r.RangeEnd, r.PrevKv, r.ProgressNotify, r.Filters, headers)
 }
 
 // prepare returns a watch with opener as its first watcher. It is not open yet, but other watchers may find it and wait
