@@ -345,6 +345,7 @@ func (m *Member) startCore(ctx context.Context) error {
 		return err
 	}
 	m.peerPorts.serve(m.transport, m.node.Fail)
+	m.tasks.start(m.watchForOtherClusters) // before Start, which does not return for a newcomer that gets no data
 	if err := m.core.Start(ctx, m.fail); err != nil {
 		return err
 	}
@@ -353,7 +354,6 @@ func (m *Member) startCore(ctx context.Context) error {
 	}
 	m.core.StartTasks()
 	m.startFollowing()
-	m.tasks.start(m.watchForOtherClusters)
 	return nil
 }
 

@@ -155,7 +155,10 @@ func (s *twoSites) admitAndLose(newcomer *launch.Member) {
 		m.Kill()
 	}
 	newcomer.Peer = listens
+	const pastSurvey = "listening for other members"
+	starts := strings.Count(newcomer.Log(), pastSurvey)
 	s.check(newcomer.Start())
+	waitFor(s.t, "the newcomer's start", func() bool { return strings.Count(newcomer.Log(), pastSurvey) > starts })
 }
 
 // A newcomer without data joins the cluster that was restored meanwhile.
