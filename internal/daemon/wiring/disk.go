@@ -51,6 +51,7 @@ func (m *Member) postponeMerge(missing uint64, closing <-chan struct{}) {
 func (s *Sizes) fit(reserve uint64) {
 	s.SegmentBytes = cmp.Or(s.SegmentBytes, int64(reserve/16))
 	s.MemTableBytes = cmp.Or(s.MemTableBytes, reserve/16)
+	s.SpillBytes = cmp.Or(s.SpillBytes, int(reserve/16)) // a spilled batch is flushed like a memtable
 	s.FlushLogBytes = cmp.Or(s.FlushLogBytes, int64(reserve/4))
 	s.LevelBytes = cmp.Or(s.LevelBytes, int64(reserve/4))
 	s.KeepLogBytes = cmp.Or(s.KeepLogBytes, int64(reserve))

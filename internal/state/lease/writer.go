@@ -20,6 +20,8 @@ type Writer struct {
 	leases   int // number of leases
 	renewals renewals
 
+	addedKeys, addedBytes int64 // see AddedKeys
+
 	// Reused memory.
 	key, record, oldest []byte
 	renewed             []Lease
@@ -46,6 +48,7 @@ func (t *Table) Begin(b *batch.Batch) *Writer {
 	w := &t.writer
 	w.table, w.batch, w.counts = t, b, Counts{}
 	w.leases, w.renewals = len(t.mu.index), t.renewals
+	w.addedKeys, w.addedBytes = 0, 0
 	const retained = 1 << 12
 	if len(w.changed) > retained {
 		w.changed = nil
@@ -135,13 +138,20 @@ func (w *Writer) recordChange(c change) {
 func (w *Writer) Attach(id ident.LeaseID, key []byte) {
 	w.key = appendAttachment(w.key[:0], id, key)
 	w.batch.Set(w.key, nil)
+	w.addedKeys++
+	w.addedBytes += int64(len(key))
 }
 
 // Detach detaches key from a lease. Call it in the batch that deletes the key or changes its lease (L1).
 func (w *Writer) Detach(id ident.LeaseID, key []byte) {
 	w.key = appendAttachment(w.key[:0], id, key)
 	w.batch.Delete(w.key)
+	w.addedKeys--
+	w.addedBytes -= int64(len(key))
 }
+
+// AddedKeys returns by how much w has changed the number of attached keys, and the sum of their lengths.
+func (w *Writer) AddedKeys() (keys, bytes int64) { return w.addedKeys, w.addedBytes }
 
 // Keys returns up to most keys of a lease after the key after, in order, with the Writer's own
 // changes. The slices are new.

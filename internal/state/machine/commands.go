@@ -144,7 +144,7 @@ func run[R any](p *Pending, c *command.Command, decode func([]byte) (R, bool, er
 	if err := requireKnown(whole, err); err != nil {
 		return nil, err
 	}
-	p.writer.Fill(&p.start)
+	p.markStart()
 	p.writer.BeginCommand()
 	return do(request), nil
 }

@@ -240,6 +240,7 @@ func (r *harness) dump() string {
 	if keys != s.LiveKeys {
 		r.t.Fatalf("%d keys are there, %d are counted", keys, s.LiveKeys)
 	}
+	r.checkKeyCount()
 	hash, compacted, revision, err := r.kv.HashKV(context.Background(), 0)
 	if err != nil {
 		r.t.Fatal(err)

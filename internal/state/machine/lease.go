@@ -94,7 +94,7 @@ func (p *Pending) expireLeases(expire command.LeaseExpire) error {
 		if !exists || l.Deadline > p.elapsed {
 			continue
 		}
-		p.writer.Fill(&p.start)
+		p.markStart()
 		p.current.digest = p.digest.value
 		p.writer.BeginCommand()
 		p.endLease(id, true)

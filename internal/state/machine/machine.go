@@ -28,6 +28,7 @@ type Machine struct {
 	kv     *mvcc.Store
 	leases *lease.Table
 	auth   *auth.Store
+	keys   keyCounter
 
 	// publishing is held while a batch is published, so that a Lookahead finds state, leases, users and
 	// following as of one entry.
@@ -108,7 +109,7 @@ func (m *Machine) load(undoing func() error) error {
 	backups, backupsErr := ReadBackups(m.db.DB)
 	readers, readersErr := changelog.LoadReaders(m.db.DB)
 	following, followingErr := ReadFollowing(m.db.DB)
-	err := cmp.Or(membersErr, alarmsErr, backupsErr, readersErr, followingErr)
+	err := cmp.Or(membersErr, alarmsErr, backupsErr, readersErr, followingErr, m.keys.open(m.db.DB, &m.state))
 	if err != nil {
 		return err
 	}
@@ -152,7 +153,7 @@ func (m *Machine) openCursor(undoing func() error) error {
 			c.entry.Index, c.entry.Term, m.state.Position.Index, m.state.Position.Term)
 	}
 	m.cursor = &c
-	return mvcc.Undo(m.db, m.state.Revision, func(b *pebble.Batch, key []byte, gone, back mvcc.Row) error {
+	err = mvcc.Undo(m.db, m.state.Revision, func(b *pebble.Batch, key []byte, gone, back mvcc.Row) error {
 		if undoing != nil {
 			if err := undoing(); err != nil {
 				return err
@@ -160,6 +161,11 @@ func (m *Machine) openCursor(undoing func() error) error {
 		}
 		return restoreAttachment(b, key, gone, back)
 	})
+	if err != nil {
+		return err
+	}
+	// The member has kept room for one deletion of its keys, and the interrupted attempt may have used it.
+	return m.db.MergeUnlessFree(uint64(m.KeyCount().DeletionBytes(0)))
 }
 
 // Close frees the resources of the machine and drops a batch that was not committed. The store stays open.

@@ -80,13 +80,14 @@ type Pending struct {
 	leases  *lease.Writer
 	local   Local
 
-	applied store.Applied // after the last whole entry
-	start   store.Applied // the counters before the current command
-	current cursor        // the current command
-	elapsed uint64        // the cluster time of the current entry
-	digest  digest
-	ended   int            // leases ended by the current entry, each of which may have used a revision
-	raised  ident.Revision // by how much the current entry has raised the revision without a change
+	applied   store.Applied // after the last whole entry
+	start     store.Applied // the counters before the current command
+	startKeys KeySizes      // the batch's keyChanges before the current command
+	current   cursor        // the current command
+	elapsed   uint64        // the cluster time of the current entry
+	digest    digest
+	ended     int            // leases ended by the current entry, each of which may have used a revision
+	raised    ident.Revision // by how much the current entry has raised the revision without a change
 
 	// These are as of the last command. A change replaces them, and Commit publishes them.
 	members   *[]member.Member
@@ -272,6 +273,12 @@ func (p *Pending) step() {
 	p.writer.SpillIfFull(p.spill)
 }
 
+// markStart saves the counters to which a crash in the next command rolls back.
+func (p *Pending) markStart() {
+	p.writer.Fill(&p.start)
+	p.startKeys = p.keyChanges()
+}
+
 // spill commits the batch in the middle of a very large command, to bound its memory (I2). It stores the applied record
 // as it was before the command, and a cursor that names the command. After a crash, the command's changes are undone
 // and the entry continues there.
@@ -285,7 +292,9 @@ func (p *Pending) spill() {
 	at := p.current
 	at.hasChangelog, at.changelogBody = p.changelog.enabled, p.changelog.partialRecord(a.Revision)
 	b.Set(cursorKey, at.encode())
+	p.storeKeySizes(p.startKeys, a.Revision)
 	b.Spill()
+	p.machine.keys.spilled(p.keyChanges())
 	p.hasCursor = true
 	if p.spilled != nil {
 		p.spilled()
@@ -369,9 +378,12 @@ func (p *Pending) Commit() (err error) {
 		m.batch.Delete(cursorKey)
 	}
 	m.batch.Set(store.AppliedKey(), store.EncodeApplied(p.applied))
+	keys := p.keyChanges()
+	p.storeKeySizes(keys, p.applied.Revision)
 	if err := m.batch.Commit(); err != nil {
 		return err
 	}
+	m.keys.commit(keys, p.applied.Revision)
 	m.publishing.Lock()
 	defer m.publishing.Unlock()
 	// Publish auth before the keys. Otherwise a reader could see a new key by a permission that was

@@ -21,8 +21,12 @@ const undoChanges = 4096
 // that is live again. Either is the zero Row if there is none. onUndo adds to b the writes that
 // follow from that. It may be called several times for a key. The rows are valid during the call.
 func Undo(db *store.DB, to ident.Revision, onUndo func(b *pebble.Batch, key []byte, gone, back Row) error) error {
-	for {
-		more, err := undoBatch(db, to, onUndo)
+	for unmerged := uint64(0); ; {
+		bytes, more, err := undoBatch(db, to, onUndo)
+		// Taking a change back writes records too. They must not fill the disk before a merge frees both.
+		if unmerged += uint64(bytes); err == nil && more && unmerged > db.Free()/4 {
+			unmerged, err = 0, db.MergeUnlessFree(db.Free())
+		}
 		if err != nil {
 			return store.WrapRead("take back a command that was interrupted", err)
 		}
@@ -33,13 +37,16 @@ func Undo(db *store.DB, to ident.Revision, onUndo func(b *pebble.Batch, key []by
 }
 
 // undoBatch deletes up to undoChanges changes above the revision to: their history records, versions and records of sub
-// revisions. undone, if not nil, may add writes to the batch for each. more reports whether changes are left.
-func undoBatch(db *store.DB, to ident.Revision, undone func(b *pebble.Batch, key []byte, gone, back Row) error) (more bool, err error) {
+// revisions. undone, if not nil, may add writes to the batch for each. It returns the size of the batch, and whether
+// changes are left.
+func undoBatch(
+	db *store.DB, to ident.Revision, undone func(b *pebble.Batch, key []byte, gone, back Row) error,
+) (bytes int, more bool, err error) {
 	lower := historyPos{revision: to + 1}.key()
 	_, upper := store.FamilyBounds(store.FamilyHistory)
 	it, err := db.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper})
 	if err != nil {
-		return false, err
+		return 0, false, err
 	}
 	defer it.Close()
 	b := db.NewBatch()
@@ -47,31 +54,35 @@ func undoBatch(db *store.DB, to ident.Revision, undone func(b *pebble.Batch, key
 	n := 0
 	var key []byte
 	ok := it.First()
-	for ; ok && n < undoChanges; ok, n = it.Next(), n+1 {
+	for ; ok && n < undoChanges && uint64(b.Len()) < db.LevelBytes()/4; ok, n = it.Next(), n+1 {
 		c, err := changeAt(it)
 		if err != nil {
-			return false, err
+			return 0, false, err
 		}
 		if undone != nil {
 			if err := reportUndone(db, b, c, undone); err != nil {
-				return false, err
+				return 0, false, err
 			}
 		}
 		key = appendVersionKey(key[:0], c.key, c.at.revision)
-		if err := errors.Join(b.Delete(key, nil), b.Delete(toggleOrderKey(key), nil)); err != nil {
-			return false, err
+		err = b.Delete(key, nil)
+		if !c.deleted { // only puts have records of sub revisions
+			err = errors.Join(err, b.Delete(toggleOrderKey(key), nil))
+		}
+		if err != nil {
+			return 0, false, err
 		}
 	}
 	if err := it.Error(); err != nil || n == 0 {
-		return false, err
+		return 0, false, err
 	}
 	if ok {
 		upper = it.Key()
 	}
 	if err := b.DeleteRange(lower, upper, nil); err != nil {
-		return false, err
+		return 0, false, err
 	}
-	return ok, store.Commit(b)
+	return b.Len(), ok, store.Commit(b)
 }
 
 // reportUndone calls undone for a change that is reverted, with the version that goes (rows[0]) and the one that is

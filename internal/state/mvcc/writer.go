@@ -51,8 +51,9 @@ type Writer struct {
 	// The sizes of large responses, for Fits: that of the current command, and those before it.
 	responseBytes, earlierResponseBytes int
 
-	counts Counts
-	deltas []countDelta // their keys alias those of rows
+	counts        Counts
+	addedKeyBytes int64        // see AddedKeys
+	deltas        []countDelta // their keys alias those of rows
 
 	// rows holds this Writer's writes by key. If they exceed Options.PendingRows, the Writer overflows: it reads its
 	// writes back from the batch and the store, and Publish empties the row cache.
@@ -301,6 +302,7 @@ func (w *Writer) put(key, value []byte, lease ident.LeaseID, prev Row) {
 	}
 	if !existed {
 		w.counts.LiveKeys++
+		w.addedKeyBytes += int64(len(key))
 	}
 	w.store.totals.Puts.Add(1)
 	w.store.totals.PutBytes.Add(int64(len(key) + len(value)))
@@ -332,6 +334,7 @@ func (w *Writer) delete(prev Row) {
 	w.batch.Set(w.key, tombstone[:])
 	w.deleted.add(key)
 	w.counts.LiveKeys--
+	w.addedKeyBytes -= int64(len(key))
 	w.counts.LiveBytes -= prev.size()
 	w.replaced += prev.size()
 	if w.firstUnlisted == 0 && !repeated && w.eventBytes <= w.store.options.EventBytes {

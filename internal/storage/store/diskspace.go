@@ -20,6 +20,10 @@ var ErrNoRoom = errors.New("there is too little free disk space")
 // reserveLevels is the least Options.ReserveBytes, in units of Options.LevelBytes.
 const reserveLevels = 4
 
+// scarceLevels is the room for the largest merge that Pebble chooses, in the same units. That merge has one table and
+// the ten times as many bytes below it.
+const scarceLevels = 12
+
 // diskSpace keeps merges (Pebble's compactions), Removals and copies of blob files from filling the disk (S6).
 type diskSpace struct {
 	fs           vfs.FS
@@ -30,6 +34,7 @@ type diskSpace struct {
 
 	mergeState
 
+	setAside atomic.Uint64 // see DB.SetAside
 	lastFree atomic.Uint64 // the last result of free, for callers that must not ask the file system
 	replaced atomic.Uint64 // bytes of replaced files that were still on disk at the last call of DB.Garbage
 	wanted   atomic.Uint64 // the greatest size of the output of the last work that did not fit
@@ -47,8 +52,16 @@ func (r *diskSpace) free() uint64 {
 	return free
 }
 
+// SetAside tells the store how many free bytes its owner keeps for deletions, on top of Options.ReserveBytes.
+func (db *DB) SetAside(bytes uint64) { db.monitor.disk.setAside.Store(bytes) }
+
+// remainder returns these free bytes without those that are set aside.
+func (r *diskSpace) remainder(free uint64) uint64 { return free - min(free, r.setAside.Load()) }
+
 // aboveReserve returns the part of these free bytes that the store can take without making its owner refuse writes.
-func (r *diskSpace) aboveReserve(free uint64) uint64 { return free - min(free, r.reserveBytes) }
+func (r *diskSpace) aboveReserve(free uint64) uint64 {
+	return r.remainder(free - min(free, r.reserveBytes))
+}
 
 // spare returns the free bytes above the reserve.
 func (r *diskSpace) spare() uint64 { return r.aboveReserve(r.free()) }
@@ -56,9 +69,14 @@ func (r *diskSpace) spare() uint64 { return r.aboveReserve(r.free()) }
 // leaveFree returns how many bytes work that begins now must leave free. On a nearly full disk that is half of what is
 // free, so that small steps can still free space. Replaced files count as free here. Otherwise each step would take
 // half of the rest while a reader keeps those files.
+//
+// Up to that half, it also leaves what is set aside and really there. A large deletion may begin during the work, and
+// its flushes must fit until the work has noticed them and is given up.
 func (r *diskSpace) leaveFree() uint64 {
 	half := (r.free() + r.replaced.Load()) / 2
-	return min(max(half, r.levelBytes/8), r.levelBytes)
+	free := r.lastFree.Load()
+	setAside := min(r.setAside.Load(), free-min(free, r.reserveBytes))
+	return min(max(half, r.levelBytes/8), r.levelBytes+setAside)
 }
 
 // roomFor returns ErrNoRoom unless work may write this many bytes.
@@ -70,9 +88,8 @@ func (r *diskSpace) roomFor(bytes uint64) error {
 	return nil
 }
 
-// scarce reports whether the largest merge that Pebble chooses might not fit. That merge has one
-// table and the ten times as many bytes below it.
-func (r *diskSpace) scarce() bool { return r.free() < 12*r.levelBytes }
+// scarce reports whether the largest merge that Pebble chooses might not fit.
+func (r *diskSpace) scarce() bool { return r.remainder(r.free()) < scarceLevels*r.levelBytes }
 
 // measureRoom precedes each step that frees space. On a scarce disk it waits until Pebble has removed the files that
 // the last step has replaced, and measures those that readers keep.

@@ -25,6 +25,18 @@ func (db *DB) Merge(ctx context.Context) error {
 	return db.surveyTables()
 }
 
+// MergeUnlessFree calls Merge unless this many bytes are free, with ample room beyond them. A merge that does not fit
+// is no error: the caller has no other way to make room, and its work may fit anyway.
+func (db *DB) MergeUnlessFree(bytes uint64) error {
+	if db.Free() >= bytes+scarceLevels*db.LevelBytes() {
+		return nil
+	}
+	if err := db.Merge(context.Background()); !errors.Is(err, ErrNoRoom) {
+		return err
+	}
+	return nil
+}
+
 // merge flushes the store and merges the deletions of a key range into the last level.
 func (db *DB) merge(ctx context.Context, keys pebble.KeyRange) error {
 	// The flush happens within eachSpan, so that its tables end where the spans end.

@@ -45,7 +45,9 @@ func describeMerge(merge pebble.CompactionInfo) (bytes, last uint64, onlyLevel0 
 }
 
 // oneMergeAtATime reports whether two merges would take each other's room.
-func (r *diskSpace) oneMergeAtATime() bool { return r.lastFree.Load() < 2*reserveLevels*r.levelBytes }
+func (r *diskSpace) oneMergeAtATime() bool {
+	return r.remainder(r.lastFree.Load()) < 2*reserveLevels*r.levelBytes
+}
 
 // mergeBegins counts a merge. It runs under Pebble's lock and must not ask the file system.
 func (r *diskSpace) mergeBegins(merge pebble.CompactionInfo) {
