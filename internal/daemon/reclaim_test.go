@@ -100,6 +100,8 @@ type tightMember struct {
 	member *daemon.Member
 	client *clientv3.Client
 
+	spilled func() // for the next start
+
 	sums     map[string][sha256.Size]byte
 	garbage  int64 // the bytes of replaced values that no compression can save
 	revision int64
@@ -131,8 +133,9 @@ func (m *tightMember) startOn(disk *storeDisk) {
 	}
 	c := settings()
 	c.MinFreeBytes = tightReserve
-	m.disk, m.member = disk, start(m.t, c, daemon.Options{FS: disk, Sizes: wiring.Sizes{
-		SegmentBytes: tightReserve / 16, MemTableBytes: tightReserve / 16,
+	env := daemon.Environment{Spilled: m.spilled}
+	m.disk, m.member = disk, start(m.t, c, daemon.Options{FS: disk, Env: env, Sizes: wiring.Sizes{
+		SegmentBytes: tightReserve / 16, MemTableBytes: tightReserve / 16, SpillBytes: tightReserve / 16,
 		FlushLogBytes: tightReserve / 4, LevelBytes: tightReserve / 4, KeepLogBytes: tightReserve,
 	}})
 	m.client = testClient(m.t, m.member.ClientEndpoints()[0])

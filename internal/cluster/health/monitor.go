@@ -19,6 +19,8 @@ type Facts struct {
 	Spent     bool // it is Full, and has taken all the entries that it has room for
 	Ample     bool // its disk has so much room that the cluster can do without a member that is Full
 
+	ExpiryRoom int64 // see space.Verdict
+
 	Offer admission.Offer // is only passed on to the other members
 
 	Peers []Peer
@@ -281,7 +283,7 @@ func (m *Monitor) Report() (payload []byte, to []ident.MemberID) {
 	f := &m.facts
 	r := report{summary: summary{Fault: m.found, Standing: m.standing(m.works), Accepts: !f.Starting && !f.Untrusted && !m.state.TurnsAway,
 		Pauses: uint8(len(m.pauses)), Term: f.Term, Leader: f.Leader, Applied: f.Applied, Waiting: m.waiting()}}
-	r.offer, m.offered = f.Offer, f.Offer.Open
+	r.offer, m.offered, r.expiryRoom = f.Offer, f.Offer.Open, f.ExpiryRoom
 	r.extension, r.settled = extension{m.ownPatience, f.Ample, f.Time}, &f.Settled
 	if m.Withdraws() && f.Leader == m.self {
 		r.Leader = 0 // see Resigned

@@ -21,6 +21,8 @@ type report struct {
 	offer admission.Offer // zero in the reports of releases up to 0.4.0
 	// settled is Facts.Settled. It is nil in the reports of releases up to 0.5.0, which do not continue from that time.
 	settled *uint64
+	// expiryRoom is Facts.ExpiryRoom. It is 0 in the reports of releases up to 0.6.0.
+	expiryRoom int64
 }
 
 // extension is zero in the reports of releases that end them after the links.
@@ -75,6 +77,7 @@ func (r *report) encode() []byte {
 	b, _ = binary.Append(b, binary.BigEndian, &r.offer)
 	if r.settled != nil {
 		b = binary.BigEndian.AppendUint64(b, *r.settled)
+		b = binary.BigEndian.AppendUint64(b, uint64(r.expiryRoom))
 	}
 	return b
 }
@@ -99,6 +102,9 @@ func decodeReport(b []byte) (r report, err error) {
 		if r.settled = new(uint64); !read(r.settled) {
 			return report{}, errReport
 		}
+	}
+	if rest.Len() > 0 && !read(&r.expiryRoom) {
+		return report{}, errReport
 	}
 	r.Waiting = min(max(r.Waiting, 0), maxWaiting)
 	r.Patience = min(r.Patience, maxWaiting)

@@ -41,3 +41,14 @@ func (m *Monitor) OfferOf(id ident.MemberID) (offer admission.Offer, current boo
 	}
 	return p.report.offer, m.reportedWithin(p, m.patience)
 }
+
+// ExpiryRoom returns the least disk space that another member has just reported for the expiry of leases. It is 0 if
+// none sets a limit.
+func (m *Monitor) ExpiryRoom() (room int64) {
+	for _, p := range m.peers {
+		if r := p.report.expiryRoom; r > 0 && m.reportedWithin(p, m.patience) && (room == 0 || r < room) {
+			room = r
+		}
+	}
+	return room
+}

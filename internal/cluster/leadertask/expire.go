@@ -30,13 +30,14 @@ const (
 // a put, and the processors that sort these changes into the store also serve the clients.
 var expireThrottle = throttle.Share{PauseFactor: 1, MaxPause: 20 * time.Millisecond}
 
-// expire revokes, in batches, all leases whose deadline and grace period have passed at the cluster time now. It
-// returns false if a proposal failed or ctx ended. If this member still leads at a later turn, it tries again.
+// expire revokes, in batches, all leases whose deadline and grace period have passed at the cluster time now, as far
+// as their keys fit on the disks. It returns false if a proposal failed or ctx ended. If this member still leads at a
+// later turn, it tries again.
 func (c *expiry) expire(ctx context.Context, now uint64) bool {
 	leases := c.Node.Leases()
 	for ctx.Err() == nil {
 		ids, more := leases.Due(now-min(now, lease.Grace), c.batch)
-		for len(ids) > 0 {
+		for ids = c.fitting(ids); len(ids) > 0; {
 			count := c.readAhead(ctx, ids)
 			if !c.revoke(ctx, ids[:count]) {
 				return false

@@ -13,6 +13,8 @@
 //	    apply, and is followed by a pause of the same length. So a put waits for one batch at most. A lease with
 //	    very many keys takes longer, because all of them go in one revision. All members read them ahead.
 //	K4  All members compare their digests within a second after the last entry, even if no other entry follows.
+//	K5  A lease ends only if the members that must apply its end have the disk space to delete its keys. Small leases
+//	    may exceed that by a little; see space.Expiry.
 //
 // Use: each task is a method of Tasks that runs until its context ends. Call it once, on a goroutine of its own.
 package leadertask
@@ -50,6 +52,10 @@ type Node interface {
 	ApplyTime() time.Duration
 	// Warm reads the latest versions of keys into the row cache.
 	Warm(keys [][]byte)
+	// ExpiryRoom returns the disk space that expired leases may take, for space.Expiry. A room of 0 sets no limit.
+	ExpiryRoom() (room, floor int64)
+	// SetPostponed is told how many expired leases do not fit into that room.
+	SetPostponed(leases int)
 	// Propose puts a command into the log and returns the machine's reply.
 	Propose(ctx context.Context, c command.Command) (machine.Reply, error)
 	// Applied returns the store's applied record.
@@ -102,11 +108,13 @@ type expiry struct {
 	Tasks
 	state Integrity
 	batch int // size of the next batch of expired leases
+
+	postponed postponement
 }
 
 // ExpireLeases ends expired leases and logs the cluster time. It returns a panic as an error, and the member must stop then.
 func (t Tasks) ExpireLeases(ctx context.Context, state Integrity) (err error) {
-	c := &expiry{t, state, firstBatch}
+	c := &expiry{Tasks: t, state: state, batch: firstBatch}
 	defer func() {
 		if p := recover(); p != nil {
 			c.Logger.Error("stopping: a leader task panicked", zap.Any("panic", p), zap.ByteString("stack", debug.Stack()))
@@ -129,6 +137,7 @@ func (t Tasks) ExpireLeases(ctx context.Context, state Integrity) (err error) {
 // cluster time while there are leases or digests to compare. Another member only loads the keys of leases that end soon
 // into its cache.
 func (c *expiry) runDue(ctx context.Context) time.Duration {
+	defer c.reportPostponed()
 	now, leading := c.Node.ClusterTime()
 	if !leading {
 		if c.Node.Following().Refuses() != nil {

@@ -40,6 +40,9 @@ type fake struct {
 	follows machine.Following
 	warmed  []string // keys that were read ahead
 	pieces  []int    // how many at a time
+
+	room      int64 // for ExpiryRoom
+	postponed int
 }
 
 func newFake(t *testing.T) *fake {
@@ -70,6 +73,9 @@ func (f *fake) LogTime()                    { f.times++ }
 func (f *fake) KeepTime()                   { f.times++ }
 func (f *fake) Leases() *lease.Table        { return f.table }
 func (f *fake) ApplyTime() time.Duration    { return f.applied }
+
+func (f *fake) ExpiryRoom() (room, floor int64) { return f.room, 1 << 20 }
+func (f *fake) SetPostponed(leases int)         { f.postponed = leases }
 
 func (f *fake) Warm(keys [][]byte) {
 	f.pieces = append(f.pieces, len(keys))
@@ -346,5 +352,5 @@ func TestNoExpiryWhileFollowing(t *testing.T) {
 func tasksOf(n Node) Tasks { return Tasks{n, zap.NewNop(), node.SystemClock()} }
 
 func expiryOf(f *fake, clock node.Clock) *expiry {
-	return &expiry{Tasks{f, zap.NewNop(), clock}, f, firstBatch}
+	return &expiry{Tasks: Tasks{f, zap.NewNop(), clock}, state: f, batch: firstBatch}
 }

@@ -6,6 +6,7 @@ import (
 
 	"holdfast/internal/cluster/health"
 	"holdfast/internal/cluster/node"
+	"holdfast/internal/cluster/space"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/machine"
@@ -42,31 +43,26 @@ func (r *SpaceAlarm) AlarmDue() (command.Command, bool) {
 	n := r.Node
 	own := machine.Alarm{Member: n.Identity.Member, Type: command.AlarmNoSpace}
 	raised := slices.Contains(n.Alarms(), own)
-	diskFull, overQuota := n.Space.Lacks()
-	switch belowQuota := !n.Space.NearQuota(); {
-	case n.Status().Observer: // it may have raised the alarm as a voter
+	switch v := n.Space.Verdict(); {
+	case v.Alarm == space.AlarmBarred:
 		return alarm(command.AlarmClear, own), raised
-	case (diskFull || overQuota) && n.Trust.Level() >= node.Wrong:
-		// The log of this member grows until it is repaired. The others have space, so that is no
-		// reason for them to refuse writes.
-		return alarm(command.AlarmClear, own), raised
-	case n.Space.Excused():
+	case v.Alarm == space.AlarmExcused:
 		return command.Command{}, false
-	case diskFull || overQuota:
+	case v.Alarm == space.AlarmNeeded:
 		r.belowQuota = false
 		if raised {
 			// A restart forgets the cause. Without a quota it can only be the disk.
-			r.disk = (r.disk || n.Space.Quota <= 0) && !overQuota
+			r.disk = (r.disk || n.Space.Quota <= 0) && !v.OverQuota
 			n.Space.ResetQuotaExceeded()
 			return command.Command{}, false
 		}
-		r.disk = !overQuota
+		r.disk = !v.OverQuota
 		return alarm(command.AlarmRaise, own), true
 	case !raised:
 		return command.Command{}, false
 	case r.disk:
 		return alarm(command.AlarmClear, own), true
-	case !belowQuota:
+	case v.Alarm == space.AlarmNearQuota:
 		r.belowQuota = false
 		return command.Command{}, false
 	case !r.belowQuota:

@@ -113,6 +113,9 @@ func (w *writer) switchStore(in *incomingSnapshot, keepLog bool) error {
 			return fmt.Errorf("apply the log to the state of the leader: %w", err)
 		}
 	}
+	if err := in.machine.InheritCovered(n.Replica.Machine()); err != nil { // ForgetAdoption flushes it
+		return err
+	}
 	if err := n.Stores.Locked(func() error { return n.Stores.Dir.SwitchStore(in.name) }); err != nil {
 		return fmt.Errorf("install the store of a snapshot: %w", err)
 	}

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"holdfast/internal/cluster/space"
 	"holdfast/internal/lib/wakeup"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/machine"
@@ -32,7 +33,7 @@ func (n *Node) AwaitAlarm(ctx context.Context) {
 		if n.Trust.atLeast(Wrong) {
 			return n.HasCorruptAlarm(n.Identity.Member)
 		}
-		return !n.Space.full() || n.Space.alarmed() || n.Space.Excused()
+		return n.Space.Verdict().Alarm != space.AlarmNeeded || n.Space.alarmed()
 	})
 }
 

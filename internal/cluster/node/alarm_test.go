@@ -117,7 +117,7 @@ func TestDiskAlarm(t *testing.T) {
 			t.Errorf("without room the duty is %d, alarms %v", got, r.Alarms())
 		}
 		r.SpareReady()
-		until(t, "the member knows that there is room", func() bool { disk, _ := r.Space.Lacks(); return !disk })
+		until(t, "the member knows that there is room", func() bool { return !r.Space.Verdict().DiskFull })
 		if err := r.CheckSpace(1); !errors.Is(err, node.ErrNoSpace) {
 			t.Errorf("while the alarm is raised: %v", err)
 		}

@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -10,9 +9,9 @@ import (
 
 	"holdfast/internal/cluster/admission"
 	"holdfast/internal/cluster/replica"
+	"holdfast/internal/cluster/space"
 	"holdfast/internal/lib/wakeup"
 	"holdfast/internal/state/command"
-	"holdfast/internal/state/machine"
 	"holdfast/internal/state/mvcc"
 )
 
@@ -28,9 +27,10 @@ type NoSpaceFile struct {
 
 // smallWrites is the part of Space that holds the allowance.
 type smallWrites struct {
-	ranOut       atomic.Bool  // this member's alarm is due to a lack of space, and was not raised by hand
-	leasesBefore atomic.Int64 // the number of leases when there was last no alarm
-	written      atomic.Int64 // see admission.DiskFacts
+	ranOut        atomic.Bool  // this member's alarm is due to a lack of space, and was not raised by hand
+	ranOutOfQuota atomic.Bool  // see space.Facts
+	leasesBefore  atomic.Int64 // the number of leases when there was last no alarm
+	written       atomic.Int64 // see admission.DiskFacts
 
 	kept  bool                           // the value of ranOut that NoSpaceFile was last given; belongs to the flusher
 	meter admission.DiskMeter            // belongs to the flusher
@@ -104,32 +104,29 @@ func (s *Space) allowsForwarded(c *command.Command) bool {
 }
 
 // ownOffer returns what this member allows.
-func (s *Space) ownOffer() admission.Offer {
+func (s *Space) ownOffer(v space.Verdict) admission.Offer {
 	n := s.node
 	used := n.applied.Load().LiveBytes
 	if s.alarmed() { // leases are no live data, but their grants must be bounded too
 		used += command.LeaseGrowth * max(0, int64(n.Leases().Len())-s.small.leasesBefore.Load())
 	}
-	disk, quota := s.Lacks()
-	offer := admission.Offer{Open: disk || quota || s.small.ranOut.Load(), Quota: admission.QuotaRoom(s.Quota, used)}
+	offer := admission.Offer{Open: v.OffersSmall, Quota: admission.QuotaRoom(s.Quota, used)}
 	if room := s.small.disk.Load(); room != nil {
 		offer.Disk = *room
 	}
-	if s.cannotGrow() {
-		offer.Open, offer.Disk = false, admission.Room{Size: 1}
+	if v.CannotGrow {
+		offer.Disk = admission.Room{Size: 1}
 	}
 	return offer
 }
 
-// cannotGrow reports whether the member cannot create the files that further writes would need.
-func (s *Space) cannotGrow() bool { return s.spareError.Load() != nil || s.noInodes.Load() }
-
 // clusterOffer returns the tightest offer of this member and all others except observers. It is open if every NOSPACE
 // alarm permits small writes. An alarm of an unknown member or of an older release does not.
 func (s *Space) clusterOffer() admission.Offer {
-	n, own := s.node, s.ownOffer()
+	n, v := s.node, s.Verdict()
+	own := s.ownOffer(v)
 	offer := own
-	offer.Open = !s.cannotGrow() && !s.turnsAway()
+	offer.Open = v.AcceptsSmall
 	n.monitor.mu.Lock()
 	defer n.monitor.mu.Unlock()
 	for _, m := range n.Replica.Machine().Members() {
@@ -159,12 +156,16 @@ func (s *Space) noteAlarms() {
 	if !s.alarmed() || starting {
 		s.small.leasesBefore.Store(int64(n.Leases().Len()))
 	}
-	switch disk, quota := s.Lacks(); {
-	case disk || quota:
+	switch v := s.Verdict(); {
+	case v.OverQuota:
+		s.small.ranOut.Store(true)
+		s.small.ranOutOfQuota.Store(true)
+	case v.DiskFull:
 		s.small.ranOut.Store(true)
 	case !s.ownAlarm() && !starting: // during a start, the entry of the alarm may not be applied yet
 		s.small.ranOut.Store(false)
-	case starting && s.ownAlarm() && s.NearQuota():
+		s.small.ranOutOfQuota.Store(false)
+	case starting && s.ownAlarm() && v.Alarm == space.AlarmNearQuota:
 		s.small.ranOut.Store(true) // older releases keep no NoSpaceFile, and this alarm will not clear itself
 	}
 }
@@ -183,12 +184,6 @@ func (s *Space) keepCause() {
 	}
 }
 
-// ownAlarm reports whether NOSPACE is raised for this member.
-func (s *Space) ownAlarm() bool {
-	own := machine.Alarm{Member: s.node.Identity.Member, Type: command.AlarmNoSpace}
-	return slices.Contains(s.node.Replica.Machine().Alarms(), own)
-}
-
 // announce has the member's alarm raised or cleared soon. Its offer is sent first, so that the other members have it
 // when they apply the alarm.
 func (s *Space) announce() {
@@ -199,7 +194,7 @@ func (s *Space) announce() {
 // countSmallWrites adds the small writes of all members in work to what the disk's allowance has paid for. Large ones
 // were accepted before the alarm, and the rest of the reserve is for them.
 func (s *Space) countSmallWrites(work []replica.Work) {
-	if !s.low.Load() || !s.alarmed() {
+	if !s.alarmed() || !s.Verdict().DiskFull {
 		return
 	}
 	var entry command.Entry
@@ -221,16 +216,16 @@ func (s *Space) countSmallWrites(work []replica.Work) {
 	}
 }
 
-// measureDisk updates the disk's room. Only the flusher calls it.
-func (s *Space) measureDisk(short bool, free uint64) {
+// measureAllowance updates the disk's room. Only the flusher calls it.
+func (s *Space) measureAllowance(v space.Verdict) {
 	n, written := s.node, s.small.written.Swap(0)
-	if !short {
+	if !v.DiskFull {
 		s.small.meter = admission.DiskMeter{}
 		s.small.disk.Store(nil)
 		return
 	}
 	s.small.disk.Store(new(s.small.meter.Measure(admission.DiskFacts{
-		Reserve: int64(n.MinFreeBytes), Free: int64(free),
+		Reserve: int64(n.MinFreeBytes), Free: v.Remainder,
 		Written: written, Unflushed: n.Replica.Log().SizeSince(n.flusher.durable + 1),
 	})))
 }

@@ -69,6 +69,7 @@ func (a *applier) run() error {
 				zap.Uint64("up-to-index", uint64(applied.Position.Index)), zap.Int64("revision", int64(applied.Revision)))
 		}
 		n.applied.Store(&applied)
+		n.Space.noteKeys()
 		n.Peers.checkChanged()
 		n.metrics.applied(applied)
 		n.metrics.leases(p.LeaseCounts())

@@ -9,8 +9,8 @@ import (
 // These methods are for the archive, a continuous backup that copies the changes of the store.
 
 // SpareDiskBytes returns how many bytes of the member's disk may be used for optional data. Twice
-// the space that Config.MinFreeBytes keeps free stays for the store.
-func (n *Node) SpareDiskBytes() int64 { return n.Space.spareBytes.Load() }
+// the space that Config.MinFreeBytes keeps free stays for the store, and so does the room for deletions.
+func (n *Node) SpareDiskBytes() int64 { return n.Space.Verdict().Spare }
 
 // HasEntry reports whether this member's log has an entry of that term at that index. known is false if
 // the log does not hold the index.

@@ -10,7 +10,7 @@ const (
 )
 
 func (n *Node) Park() (resume func(), err error) { return n.applier.park() }
-func (n *Node) SpaceMeasuredAt() time.Duration   { return n.current.Load().space.Load().at }
+func (n *Node) SpaceMeasuredAt() time.Duration   { return n.current.Load().garbage.Load().At }
 func (n *Node) Refetching() bool                 { return n.Snapshots.refetching() }
 func (n *Node) SpareFailed(err error)            { n.Space.setSpareError(err) }
 func (n *Node) SpareReady()                      { n.Space.setSpareError(nil) }

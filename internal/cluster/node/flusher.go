@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"time"
 
-	"go.uber.org/zap"
-
 	"holdfast/internal/lib/ident"
 )
 
@@ -64,8 +62,8 @@ func (k *flusher) checkLog() error {
 		return fmt.Errorf("read the applied index that the store has flushed: %w", err)
 	}
 	applied := k.node.applied.Load().Position.Index
-	if durable.Index != k.durable || !k.node.Space.ample() {
-		k.node.Space.storeBytes.Store(h.DB.Measure())
+	if durable.Index != k.durable || !k.node.Space.Verdict().Ample {
+		k.node.Space.storeBytes.Store(int64(h.DB.Measure()))
 	}
 	// A store that was fetched anew can be older. The log still holds what follows it.
 	if durable.Index != k.durable || durable.Index == applied {
@@ -77,7 +75,7 @@ func (k *flusher) checkLog() error {
 	}
 	// A flush that fails stops the member, and the log has all that it would write.
 	age := k.node.now() - k.moved
-	if k.node.Space.low.Load() && h.DB.SpaceToFlush() != nil {
+	if k.node.Space.Verdict().DiskFull && h.DB.SpaceToFlush() != nil {
 		age = 0 // only a long log is worth that risk
 	}
 	if k.flushing == nil && k.flushDue(k.durable, applied, age) && h.DB.Free() > 0 {
@@ -102,22 +100,4 @@ func (k *flusher) flushDue(durable, applied ident.Index, age time.Duration) bool
 	return k.node.Replica.Log().SizeSince(durable+1) > k.node.FlushLogBytes ||
 		uint64(applied-durable) > k.node.FlushLogEntries ||
 		age > k.node.FlushInterval
-}
-
-// logSpaceChange logs that disk space has become short or is sufficient again.
-// cause is why the next segment of the log could not be created, or nil if only
-// the free bytes are below want.
-func (k *flusher) logSpaceChange(short bool, free, want uint64, cause *error) {
-	if !short {
-		k.node.Logger.Info("there is enough disk space again; writes that grow the store are accepted")
-		return
-	}
-	if cause == nil {
-		k.node.Logger.Warn("free disk space is below --min-free-bytes; writes that grow the store are refused, but reads, deletes and "+
-			"compactions continue: free up space, or enlarge the disk", zap.String("directory", k.node.Settings.DataDir), zap.Uint64("free-bytes", free), zap.Uint64("wanted-bytes", want))
-		return
-	}
-	// free is about the disk of the data directory, and the log may be on another. cause names the log's directory.
-	k.node.Logger.Warn("the disk has no room for the next segment of the log; writes that grow the store are refused, but reads, deletes and compactions continue",
-		zap.Error(*cause))
 }

@@ -91,7 +91,7 @@ func (k followerProgress) update(f Follower, near bool, now time.Duration) progr
 // within a limit in bytes. While disk space is short, nothing is kept for other members.
 func (k *flusher) truncateIndex(seen followerProgress, durable ident.Index) ident.Index {
 	log := k.node.Replica.Log()
-	if k.node.status.Load().SoleVoter || k.node.Space.low.Load() {
+	if k.node.status.Load().SoleVoter || k.node.Space.Verdict().DiskFull {
 		return durable
 	}
 	through, last, most := durable, log.LastIndex(), k.node.KeepLogBytes
@@ -103,7 +103,7 @@ func (k *flusher) truncateIndex(seen followerProgress, durable ident.Index) iden
 	// A member with a full disk has little room to catch up. It must get a snapshot if that is smaller than the log.
 	for _, m := range k.node.Replica.Machine().Members() {
 		if k.node.Peers.FaultOf(m.ID) == health.DiskFull {
-			most = min(most, int64(k.node.Space.storeBytes.Load())+2*packBytes)
+			most = min(most, k.node.Space.storeBytes.Load()+2*packBytes)
 		}
 	}
 	for _, f := range k.node.Followers() {
@@ -114,7 +114,7 @@ func (k *flusher) truncateIndex(seen followerProgress, durable ident.Index) iden
 		if p.catchingUp {
 			// Sending the log costs less than another snapshot, after which the follower would lag
 			// as far again. But the kept log must not take the space that writes need.
-			most = max(most, min(int64(k.store.DB.Usage()), k.node.Space.spareBytes.Load()))
+			most = max(most, min(int64(k.store.DB.Usage()), k.node.SpareDiskBytes()))
 		}
 		switch {
 		case f.State == replica.Snapshotting:

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"holdfast/internal/cluster/space"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/wakeup"
 	"holdfast/internal/state/machine"
@@ -18,6 +19,8 @@ type Handle struct {
 	DB *store.DB
 	KV *mvcc.Store
 
+	machine *machine.Machine
+
 	// ctx ends with store.ErrReplaced when the store is replaced, and with ErrStopped when the node stops.
 	ctx    context.Context
 	cancel context.CancelCauseFunc
@@ -29,9 +32,9 @@ type Handle struct {
 	compacted ident.Revision // when the sweeper was last woken; belongs to the applier
 	swept     atomic.Pointer[sweepProgress]
 
-	space      atomic.Pointer[spaceReading] // the space meter's last result
-	reclaiming atomic.Bool                  // the reclaimer is at work
-	budget     timeBudget                   // only the reclaimer uses it
+	garbage    atomic.Pointer[space.Garbage] // the space meter's last result
+	reclaiming atomic.Bool                   // the reclaimer is at work
+	budget     timeBudget                    // only the reclaimer uses it
 
 	// The free disk space for which the sweeper and the reclaimer wait, or 0; see noroom.go.
 	sweepNeeds, reclaimNeeds atomic.Uint64
@@ -42,10 +45,10 @@ type Handle struct {
 func newHandle(life context.Context, m *machine.Machine) *Handle {
 	token := func() chan struct{} { return make(chan struct{}, 1) }
 	h := &Handle{
-		DB: m.DB(), KV: m.KV(), turn: token(),
+		DB: m.DB(), KV: m.KV(), machine: m, turn: token(),
 		wakeSweeper: token(), wakeMeter: token(), wakeReclaimer: token(), wakeIndexer: token(),
 	}
-	h.space.Store(new(spaceReading))
+	h.garbage.Store(new(space.Garbage))
 	h.ctx, h.cancel = context.WithCancelCause(life)
 	h.compacted = h.KV.Compacted()
 	h.swept.Store(&sweepProgress{next: make(chan struct{})})

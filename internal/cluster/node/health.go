@@ -196,8 +196,9 @@ func (m *monitor) facts() health.Facts {
 	s := n.Status()
 	f := health.Facts{Starting: !closed(n.ready), Untrusted: n.Corrupt() || n.Damaged(), Term: s.Term, Leader: s.Leader, Commit: s.Index, Applied: s.Applied,
 		Written: n.writer.written.Load(), Queued: n.writer.queued.Load(), Ticked: time.Duration(n.lastTick.Load())}
-	f.Full, f.Spent, f.Ample = n.Space.low.Load(), n.Space.spent(), n.Space.ample()
-	f.Offer = n.Space.ownOffer()
+	v := n.Space.Verdict()
+	f.Full, f.Spent, f.Ample, f.ExpiryRoom = v.DiskFull, v.Spent, v.Ample, v.ExpiryRoom
+	f.Offer = n.Space.ownOffer(v)
 	f.Steps = n.applier.steps.Load() + n.current.Load().DB.StallProgress()
 	if lead := n.leading.Load(); lead != nil && lead.term == s.Term {
 		f.Time, f.Settled = lead.elapsed(n.now()), n.time.settledIn(s.Term)

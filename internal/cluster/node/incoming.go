@@ -165,7 +165,7 @@ func (in *incomingSnapshot) prepare() (err error) {
 		return err
 	}
 	o := snapshot.BuilderOptions{TableBytes: n.SnapshotTables, Partial: in.mu.partial}
-	o.Reserve = n.Space.snapshotReserve()
+	o.Reserve = uint64(n.Space.Verdict().SnapshotReserve)
 	if in.refetch != nil && in.refetch.inPlace {
 		o.Reserve, o.TryAnySize = n.MinFreeBytes/inPlaceShare, true
 	}
@@ -216,8 +216,9 @@ func (s *Snapshots) MissingRoom() string {
 	if refusal := s.noRoom.Load(); refusal != nil {
 		return (*refusal).Error()
 	}
-	if s.node.Space.low.Load() { // such a member takes no entries, so it may not even be offered a snapshot
-		return s.node.NoSpaceReason()
+	// A full member takes no entries, so it may not even be offered a snapshot.
+	if v := s.node.Space.Verdict(); v.DiskFull {
+		return v.Reason()
 	}
 	return ""
 }

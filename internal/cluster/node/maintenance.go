@@ -20,6 +20,7 @@ import (
 // maintenance is the background work on one store, which it holds. It runs beside the applier, and ends with the
 // context of the store. The sweeper deletes the versions that compactions have made invisible. The reclaimer frees
 // their disk space, and the space meter sets the pace of both; see reclaim.go. The indexer fills the index of keys.
+// A store that does not know the sizes of its keys has them counted once.
 type maintenance struct {
 	*Handle
 	node *Node
@@ -48,6 +49,9 @@ func runMaintenance(n *Node) {
 		jobs.Go(func() { m.repeat("space meter", "measure the garbage of the store", h.wakeMeter, m.watchSpace) })
 		jobs.Go(func() { m.repeat("reclaimer", "free the space of compacted versions", h.wakeReclaimer, m.reclaim) })
 		jobs.Go(func() { m.repeat("indexer", "read all keys for their index", h.wakeIndexer, m.index) })
+		once := make(chan struct{}, 1)
+		wakeup.Signal(once)
+		jobs.Go(func() { m.repeat("key counter", "count the sizes of the keys", once, m.countKeys) })
 		<-h.ctx.Done()
 		jobs.Wait()
 		h.Release()
@@ -174,6 +178,20 @@ func (n *Node) WaitCompacted(ctx context.Context, revision ident.Revision) error
 			}
 		}
 	}
+}
+
+// countKeys counts the sizes of the keys unless the store has them. Too little is set aside for deletions meanwhile, so
+// it hurries if the disk is short of space.
+func (m maintenance) countKeys() error {
+	if m.machine.KeyCount().Counted || m.node.Damaged() {
+		return nil // the store that replaces a damaged one is counted
+	}
+	defer m.node.Space.requestCheck()
+	work := m.node.Writers.UrgentWork(sweepThrottle, m.urgency)
+	return m.machine.CountKeys(func() error {
+		work.Pause(m.ctx)
+		return m.ctx.Err()
+	})
 }
 
 // index fills the index of keys, with pauses while writers wait. The applier creates that index when its searches

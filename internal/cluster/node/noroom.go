@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"holdfast/internal/cluster/space"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/shell"
 	"holdfast/internal/lib/wakeup"
@@ -67,7 +68,7 @@ func (m maintenance) awaitRoom(swept ident.Revision) error {
 // all compactions so far, or has twice its reserve. With less, the remaining merges could fill the disk again for a
 // moment. The errors are store.ErrNoRoom, ErrStopped and that of ctx.
 func (n *Node) AwaitReclaimed(ctx context.Context) error {
-	for full := n.Space.low.Load(); ; full = n.Space.low.Load() || n.SpareDiskBytes() < 0 {
+	for full := n.Space.Verdict().DiskFull; ; full = n.Space.Verdict().DiskFull || n.SpareDiskBytes() < 0 {
 		if done, err := n.reclaimed(full); done || err != nil {
 			return err
 		}
@@ -89,7 +90,7 @@ func (n *Node) reclaimed(full bool) (bool, error) {
 		return false, fmt.Errorf("%w to remove compacted data: free another %s on this member's disk, or enlarge it",
 			store.ErrNoRoom, shell.Size(int64(missing)))
 	}
-	if n.Space.pausesLog() {
+	if n.Space.Verdict().Entries == space.NoEntries {
 		return false, fmt.Errorf("%w: this member applies no compactions until you free space on its disk",
 			store.ErrNoRoom)
 	}
@@ -98,17 +99,17 @@ func (n *Node) reclaimed(full bool) (bool, error) {
 	}
 	// The order matters: the end of a sweep can make work due, and the reclaimer goes on when it is no longer due.
 	swept := h.KV.Swept()
-	space, err := h.KV.Space()
+	used, err := h.KV.Space()
 	wakeup.Signal(h.wakeMeter)
-	if err != nil || !swept || space.Due || h.reclaiming.Load() {
+	if err != nil || !swept || used.Due || h.reclaiming.Load() {
 		return false, err
 	}
-	if !n.Space.low.Load() || uint64(space.Pinned) <= h.DB.ToleratedGarbage(uint64(space.Files)) {
+	if !n.Space.Verdict().DiskFull || uint64(used.Pinned) <= h.DB.ToleratedGarbage(uint64(used.Files)) {
 		return true, nil
 	}
-	if h.space.Load().lastingPinned() == 0 {
+	if h.garbage.Load().LastingPinned() == 0 {
 		return false, nil // most reads end within moments
 	}
 	return false, fmt.Errorf("%w: a backup, a slow read or the archive still needs %s of compacted data",
-		store.ErrNoRoom, shell.Size(space.Pinned))
+		store.ErrNoRoom, shell.Size(used.Pinned))
 }

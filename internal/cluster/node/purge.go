@@ -130,17 +130,25 @@ func (p *purge) run() error {
 // checkSpace returns store.ErrNoRoom unless the disk has room for the rewritten files above --min-free-bytes.
 func (p *purge) checkSpace() error {
 	need, err := p.KV.PurgeRoom()
-	if free, keep := p.DB.Free(), p.node.MinFreeBytes; err == nil && free < need+keep {
-		return fmt.Errorf("%w: a purge may take %d bytes, --min-free-bytes keeps %d free, and %d are free", store.ErrNoRoom, need, keep, free)
+	if free, keep := p.DB.Free(), p.keepFree(); err == nil && free < need+keep {
+		return fmt.Errorf("%w: a purge may take %d bytes, --min-free-bytes keeps %d free with the room for deletions, "+
+			"and %d are free", store.ErrNoRoom, need, keep, free)
 	}
 	return err
+}
+
+// keepFree returns the disk space that a purge must leave.
+func (p *purge) keepFree() uint64 {
+	return p.node.MinFreeBytes + uint64(p.node.Space.Verdict().SetAside)
 }
 
 // purgeRecords deletes the records that have text of compacted versions, such as compression dictionaries.
 func (p *purge) purgeRecords() error {
 	n := p.node
 	work := n.Writers.Work(sweepThrottle)
-	return p.KV.Purge(p.ctx, mvcc.PurgeOptions{PauseApplier: n.applier.park, Rest: func() { work.Pause(p.ctx) }, KeepFree: n.MinFreeBytes})
+	return p.KV.Purge(p.ctx, mvcc.PurgeOptions{
+		PauseApplier: n.applier.park, Rest: func() { work.Pause(p.ctx) }, KeepFree: p.keepFree(),
+	})
 }
 
 // wait pauses before a condition is checked again. It fails if the purge must end.
@@ -179,7 +187,7 @@ func (p *purge) purgeLog() error {
 		if done || err != nil {
 			return err
 		}
-		if n.Space.low.Load() {
+		if n.Space.Verdict().DiskFull {
 			return fmt.Errorf("%w for a new segment", store.ErrNoRoom)
 		}
 		if through == durable.Index && n.Applied().Position.Index > durable.Index {

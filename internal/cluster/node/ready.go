@@ -51,7 +51,7 @@ func (l *loopState) checkReady(applied ident.Index) {
 	if r.target == 0 && l.state.Leader == 0 && l.node.now()-r.leaderlessSince >= leaderlessReadyTimeout && applied > 0 {
 		r.target = max(1, r.floor)
 	}
-	if l.node.Space.leftBehind() {
+	if l.node.Space.Verdict().LeftBehind {
 		r.target = max(1, r.floor) // it cannot catch up, and must be able to say why
 	}
 	if r.target > 0 && applied >= r.target {

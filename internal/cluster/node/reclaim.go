@@ -8,7 +8,7 @@ import (
 	"holdfast/internal/storage/store"
 )
 
-// The space meter measures the garbage of the store, and applies the rule of spacerule.go. The reclaimer runs the
+// The space meter measures the garbage of the store, for the rule in package space. The reclaimer runs the
 // merges that Pebble would not run by itself. They are two goroutines, so that the urgency also rises during a long
 // merge.
 
@@ -27,10 +27,8 @@ func (m maintenance) watchSpace() error {
 		if err != nil {
 			return err
 		}
-		r := &spaceReading{Space: space, at: n.now(), short: n.SpareDiskBytes() < 0}
-		r.slack = slackLevels * int64(m.DB.LevelBytes())
-		r.follow(m.space.Load())
-		m.space.Store(r)
+		r := m.garbage.Load().Next(space, int64(m.DB.LevelBytes()), n.now())
+		m.garbage.Store(r)
 		if r.Due || m.DB.NeedsTidy() || m.DB.NeedsSeparating() {
 			wakeup.Signal(m.wakeReclaimer)
 		}
@@ -55,11 +53,11 @@ func (m maintenance) watchSpace() error {
 }
 
 // urgency returns the fraction of its pauses that work for disk space skips now.
-func (h *Handle) urgency() float64 { return h.space.Load().urgency() }
+func (m maintenance) urgency() float64 { return m.node.Space.Verdict().Urgency }
 
 // shorten returns what the urgency leaves of a pause.
-func (h *Handle) shorten(pause time.Duration) time.Duration {
-	return time.Duration(float64(pause) * (1 - h.urgency()))
+func (m maintenance) shorten(pause time.Duration) time.Duration {
+	return time.Duration(float64(pause) * (1 - m.urgency()))
 }
 
 // reclaim runs the merges that are due, and then pauses.
@@ -112,7 +110,7 @@ func (n *Node) Debt() store.Debt {
 	}
 	defer h.Release()
 	d := h.DB.Debt()
-	d.RemovalUrgency = h.urgency()
+	d.RemovalUrgency = n.Space.Verdict().Urgency
 	if h.reclaiming.Load() { // its merges wait for Pebble's own, so all of them speed up
 		d.MergeUrgency = d.RemovalUrgency
 	}
@@ -124,5 +122,5 @@ func (n *Node) MayPin() int64 {
 	if n.SpareDiskBytes() < 0 {
 		return 0
 	}
-	return int64(calmShare * float64(n.current.Load().space.Load().garbageLimit()))
+	return n.current.Load().garbage.Load().MayPin()
 }

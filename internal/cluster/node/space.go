@@ -1,53 +1,100 @@
 package node
 
 import (
-	"fmt"
-	"math"
 	"slices"
 	"sync/atomic"
 
 	"go.uber.org/zap"
 
+	"holdfast/internal/cluster/health"
+	"holdfast/internal/cluster/space"
 	"holdfast/internal/lib/directory"
 	"holdfast/internal/lib/wakeup"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/machine"
+	"holdfast/internal/storage/store"
 )
 
-// Space guards the free disk space and the quota. Commands that grow the store are refused before
-// the disk is full. The reserve (Config.MinFreeBytes) is for the log, a flush and a compaction, and
-// deletes, compactions and reads may use it.
+// Space collects the facts about the free disk space and the quota. Package space decides what follows from them.
 //
-// A member without space refuses such commands at once and raises NOSPACE. When the entry of the
+// A member without space refuses commands that grow the store at once, and raises NOSPACE. When the entry of the
 // alarm is applied, the alarm is listed and every member refuses. If only its disk is full and a majority has ample
 // room, it stops taking entries instead; see withhold.go. Small writes go on for a while; see allowance.go.
 type Space struct {
 	node  *Node
 	Quota int64 // of live keys and values; a command that would reach it is refused; 0 means no quota
 
-	low atomic.Bool // the disk is short of space
-	// exceeded is set when the quota has refused a command, until the cluster has recorded the alarm.
-	exceeded   atomic.Bool
-	free       atomic.Uint64         // free bytes at the last check
-	spareBytes atomic.Int64          // free bytes above twice the limit at the last check; very large without a limit
-	entryBytes atomic.Int64          // bytes of entries that the member may still take; see spent
-	storeBytes atomic.Uint64         // size of the store; while room is ample, it is measured only after a flush
-	wanted     chan struct{}         // holds a token when the flusher must check at once
-	logged     bool                  // the value of low that was last logged; belongs to the flusher
-	spareError atomic.Pointer[error] // why the next log segment could not be created; nil if it exists
-	noInodes   atomic.Bool
+	disk        atomic.Pointer[space.Disk] // the last measurement; only the flusher changes it
+	spareError  atomic.Pointer[error]      // why the next log segment could not be created; nil if it exists
+	spareFailed atomic.Bool                // there was such an error at the last check, or since
+	storeBytes  atomic.Int64               // while room is ample, it is measured only after a flush
+	entryBytes  atomic.Int64               // see space.Facts
+	exceeded    atomic.Bool                // see space.Facts.QuotaRefused
+	postponed   atomic.Int64               // see SetPostponed
+
+	wanted chan struct{} // holds a token when the flusher must check at once
+	logged space.Verdict // of the last check; belongs to the flusher
 
 	small                       smallWrites
 	diskForecast, quotaForecast spaceForecast
 }
 
-// reservedInodes is to the number of files what Config.MinFreeBytes is to their size.
-const reservedInodes = 64
+// Verdict returns the verdict on the present facts. It takes no lock, and does not ask the disk.
+func (s *Space) Verdict() space.Verdict { return s.verdictOn(s.disk.Load()) }
 
-var errNoInodes = fmt.Errorf("the disk of the data directory has fewer than %d free inodes", reservedInodes)
+func (s *Space) verdictOn(disk *space.Disk) space.Verdict {
+	n := s.node
+	state, _ := n.Health()
+	status := n.status.Load()
+	return space.Decide(&space.Facts{
+		Disk:       disk,
+		Garbage:    n.current.Load().garbage.Load(),
+		LogBlocked: s.spareError.Load() != nil || s.spareFailed.Load(),
+		StoreBytes: s.storeBytes.Load(),
+		EntryBytes: s.entryBytes.Load(),
+
+		Quota:        s.Quota,
+		Live:         n.applied.Load().LiveBytes,
+		QuotaRefused: s.exceeded.Load(),
+
+		Alarmed:       s.alarmed(),
+		OwnAlarm:      s.ownAlarm(),
+		RanOut:        s.small.ranOut.Load(),
+		RanOutOfQuota: s.small.ranOutOfQuota.Load(),
+
+		Leading:     status.Leading,
+		Observer:    status.Observer,
+		Untrusted:   n.Trust.atLeast(Wrong),
+		Dispensable: n.monitor.dispensable.Load(),
+		TurnsAway:   state.TurnsAway,
+		LeftBehind:  state.TurnsAway && state.Fault == health.DiskFull,
+	})
+}
+
+// alarmed reports whether a NOSPACE alarm is raised for any member.
+func (s *Space) alarmed() bool {
+	isNoSpace := func(a machine.Alarm) bool { return a.Type == command.AlarmNoSpace }
+	return slices.ContainsFunc(s.node.Replica.Machine().Alarms(), isNoSpace)
+}
+
+// ownAlarm reports whether NOSPACE is raised for this member.
+func (s *Space) ownAlarm() bool {
+	own := machine.Alarm{Member: s.node.Identity.Member, Type: command.AlarmNoSpace}
+	return slices.Contains(s.node.Replica.Machine().Alarms(), own)
+}
 
 // requestCheck makes the flusher check the disk at once. At full speed, much is written between two regular checks.
 func (s *Space) requestCheck() { wakeup.Signal(s.wanted) }
+
+// noteKeys requests a check if the space for deletions has changed by a sixteenth of the reserve. Small keys make it
+// grow many times faster than the log, whose new segments cause the other checks.
+func (s *Space) noteKeys() {
+	if d := s.disk.Load(); d != nil && d.Known {
+		if change := s.node.Replica.Machine().DeletionBytes() - d.Deletion; max(change, -change) > d.Reserve/16 {
+			s.requestCheck()
+		}
+	}
+}
 
 // setSpareError records whether the next log segment could be created. After an error, commands that grow the store
 // are refused at once: at full speed the current segment is full long before the flusher's next check. After nil,
@@ -57,53 +104,93 @@ func (s *Space) setSpareError(err error) {
 		s.spareError.Store(nil)
 		return
 	}
-	s.spareError.Store(new(err))
 	s.entryBytes.Store(0)
-	s.low.Store(true)
+	s.spareError.Store(new(err))
+	s.spareFailed.Store(true)
 	s.node.AlarmCheck.Trigger()
 }
 
-// check checks the free disk space. If the file system cannot tell it, there is enough as long as
-// the next log segment can be created.
-func (s *Space) check() {
-	n, cause := s.node, s.spareError.Load()
-	short := cause != nil
-	s.spareBytes.Store(math.MaxInt64)
-	var free uint64
-	if n.MinFreeBytes > 0 {
-		s.noInodes.Store(directory.LacksInodes(n.FS, n.Settings.DataDir, reservedInodes))
-		if s.noInodes.Load() {
-			short, cause = true, &errNoInodes
-		}
-		if usage, err := directory.Usage(n.FS, n.Settings.DataDir); err == nil {
-			free = usage.AvailBytes
-			s.free.Store(free)
-			s.diskForecast.observe(n, "disk", int64(free)-int64(n.MinFreeBytes))
-			// Once short, the disk needs an eighth more than the limit, so that the state does not flap.
-			want := n.MinFreeBytes
-			if s.low.Load() {
-				want += want / 8
-			}
-			short = short || free < want
-			s.spareBytes.Store(int64(free) - 2*int64(n.MinFreeBytes))
-		}
+// measure asks the disk and the store for their part of the facts.
+func (s *Space) measure(m *machine.Machine) *space.Disk {
+	n, db, keys := s.node, m.DB(), m.KeyCount()
+	d := &space.Disk{
+		Reserve: int64(n.MinFreeBytes), WasFull: s.Verdict().DiskFull, Floor: int64(db.LevelBytes() / 2),
+		Deletion: keys.DeletionBytes(m.Leases().Len()), Counted: keys.Counted, Covered: keys.Covered,
 	}
-	if most := catchUpSlack + int64(free/8); !short || most < s.entryBytes.Load() {
-		s.entryBytes.Store(most)
+	if n.MinFreeBytes == 0 {
+		return d
+	}
+	d.NoInodes = directory.LacksInodes(n.FS, n.Settings.DataDir, space.ReservedInodes)
+	if usage, err := directory.Usage(n.FS, n.Settings.DataDir); err == nil {
+		d.Known, d.Free = true, int64(usage.AvailBytes)
+	}
+	// Asking the store can wait for a sync of its manifest. With more room than this, the memtables fit anyway.
+	if d.Known && d.Free-d.Deletion < int64(4*db.LevelBytes()) {
+		_ = n.WithStore(func(db *store.DB) error { // a closed store flushes nothing
+			d.Unflushed = int64(db.Metrics().MemTable.Size)
+			d.Free = min(d.Free, int64(db.Free())) // a flush may have ended meanwhile
+			return nil
+		})
+	}
+	return d
+}
+
+// check measures the disk, and acts on a change of the verdict. Only the flusher calls it.
+func (s *Space) check() {
+	n, m := s.node, s.node.Replica.Machine()
+	last, d := s.disk.Load(), s.measure(m)
+	s.spareFailed.Store(s.spareError.Load() != nil)
+	v := s.verdictOn(d)
+	if v.Covers && !d.Covered {
+		m.SetCovered()
+	}
+	m.DB().SetAside(uint64(v.SetAside))
+	if v.DiskFull && last != nil && v.SetAside > s.logged.SetAside {
+		s.entryBytes.Add(s.logged.SetAside - v.SetAside) // the keys of these entries pay for their deletion too
+	}
+	if !v.DiskFull || v.EntryBytes < s.entryBytes.Load() {
+		s.entryBytes.Store(v.EntryBytes)
+	}
+	if d.Known {
+		s.diskForecast.observe(n, "disk", v.Remainder-d.Reserve)
 	}
 	if s.Quota > 0 {
 		s.quotaForecast.observe(n, "quota", s.Quota-n.applied.Load().LiveBytes)
 	}
-	s.measureDisk(short, free) // before low is set, so that no write finds a full disk without a bound
-	if s.low.Swap(short) != short || s.logged != short {
+	s.measureAllowance(v) // before d is published, so that no write finds a full disk without a bound
+	s.disk.Store(d)
+	if v.DiskFull != d.WasFull || v.DiskFull != s.logged.DiskFull {
 		s.announce()
 	}
 	s.noteAlarms()
 	s.keepCause()
-	if s.logged != short {
-		s.logged = short
+	if v.DiskFull != s.logged.DiskFull {
 		wakeup.Signal(n.current.Load().wakeMeter) // the store now tolerates another amount of garbage
-		n.flusher.logSpaceChange(short, free, n.MinFreeBytes, cause)
+		s.logDisk(v)
+	}
+	if v.Exempt && !s.logged.Exempt {
+		n.Logger.Warn("the disk lacks the room to delete all keys, so a large deletion can stop this member; "+
+			"writes are accepted as before: free up space, or enlarge the disk",
+			zap.Int64("deletion-bytes", d.Deletion), zap.Int64("missing-bytes", v.Uncovered))
+	}
+	s.logged = v
+}
+
+// logDisk logs that the disk has become full, or has space again.
+func (s *Space) logDisk(v space.Verdict) {
+	const refused = "writes that grow the store are refused, but reads, deletes and compactions continue"
+	n := s.node
+	switch cause := s.spareError.Load(); {
+	case !v.DiskFull:
+		n.Logger.Info("there is enough disk space again; writes that grow the store are accepted")
+	case cause != nil: // the log may be on another disk than the data directory, and cause names its directory
+		n.Logger.Warn("the disk has no room for the next segment of the log; "+refused, zap.Error(*cause))
+	case v.Cause == space.NoDiskSpace:
+		n.Logger.Warn("free disk space is below --min-free-bytes; "+refused+": free up space, or enlarge the disk",
+			zap.String("directory", n.Settings.DataDir), zap.Int64("free-bytes", v.Remainder+v.SetAside),
+			zap.Uint64("wanted-bytes", n.MinFreeBytes), zap.Int64("deletion-bytes", v.SetAside))
+	default:
+		n.Logger.Warn(v.Reason()+"; "+refused, zap.String("directory", n.Settings.DataDir))
 	}
 }
 
@@ -114,78 +201,36 @@ func (s *Space) check() {
 // proposal, so commands that are under way at that moment can exceed it by their size.
 func (n *Node) CheckSpace(bytes int64) error {
 	s := &n.Space
-	if s.alarmed() {
-		return ErrNoSpace
-	}
-	if s.full() || s.turnsAway() {
-		s.announce()
-		return ErrNoSpace
-	}
-	if s.exceeds(bytes) {
-		// As in etcd, one request that does not fit raises the alarm, although smaller ones would fit.
-		if !s.exceeded.Swap(true) {
-			n.Logger.Warn("a request does not fit into the quota (--quota-backend-bytes); "+
-				"writes that grow the store are refused from now on", zap.Int64("quota-bytes", s.Quota),
-				zap.Int64("live-bytes", n.applied.Load().LiveBytes), zap.Int64("request-bytes", bytes))
+	v := s.Verdict()
+	switch {
+	case v.RefusesClients:
+		if s.alarmed() {
+			return ErrNoSpace
 		}
-		s.announce()
-		return ErrNoSpace
+	case bytes < v.QuotaLeft:
+		return nil
+	case !s.exceeded.Swap(true):
+		// As in etcd, one request that does not fit raises the alarm, although smaller ones would fit.
+		n.Logger.Warn("a request does not fit into the quota (--quota-backend-bytes); "+
+			"writes that grow the store are refused from now on", zap.Int64("quota-bytes", s.Quota),
+			zap.Int64("live-bytes", n.applied.Load().LiveBytes), zap.Int64("request-bytes", bytes))
 	}
-	return nil
+	s.announce()
+	return ErrNoSpace
 }
 
-// turnsAway reports whether the disk is full and the member wants its clients to use other members.
-func (s *Space) turnsAway() bool {
-	state, _ := s.node.Health()
-	return s.low.Load() && state.TurnsAway
-}
-
-// NearQuota reports whether the live data is within an eighth of the quota. An alarm does not clear itself meanwhile.
-func (s *Space) NearQuota() bool { return s.Quota > 0 && s.node.applied.Load().LiveBytes > s.Quota/8*7 }
-
-// NoSpaceReason tells why this member has no space and which setting decides that. It is empty if there
-// is space and this member's own alarm is not raised. The text is separate from ErrNoSpace, which
-// has etcd's words because clients compare them.
-func (n *Node) NoSpaceReason() string {
-	switch free := n.Space.free.Load(); {
-	case n.Space.low.Load() && directory.LacksInodes(n.FS, n.Settings.DataDir, reservedInodes):
-		return "no room: " + errNoInodes.Error()
-	case n.Space.low.Load() && free < n.MinFreeBytes+n.MinFreeBytes/8:
-		return fmt.Sprintf("no room: %d bytes are free on the disk of the data directory, and --min-free-bytes keeps %d free", free, n.MinFreeBytes)
-	case n.Space.low.Load():
-		return "no room: the next segment of the log cannot be made on the disk of the data directory, or of --wal-dir"
-	case n.Space.full(), n.Space.Quota > 0 && n.Space.ownAlarm():
-		return fmt.Sprintf("no room: the live data has %d bytes, and --quota-backend-bytes allows %d, including this request",
-			n.applied.Load().LiveBytes, n.Space.Quota)
-	}
-	return ""
-}
-
-// full reports whether this member has no space even for the smallest command that grows the store. A full disk does
-// not count while a majority has room, unless the log cannot grow.
-func (s *Space) full() bool {
-	disk, quota := s.Lacks()
-	return quota || disk && (!s.Excused() || s.spareError.Load() != nil)
-}
-
-// Lacks reports why this member refuses even the smallest command that grows the store: the disk
-// is short of space, or the live data has reached the quota. Once the quota has refused a command,
-// it counts as reached until ResetQuotaExceeded.
-func (s *Space) Lacks() (disk, quota bool) {
-	return s.low.Load(), s.exceeded.Load() || s.exceeds(0)
-}
+// NoSpaceReason returns space.Verdict.Reason. The text is separate from ErrNoSpace, which has etcd's words because
+// clients compare them.
+func (n *Node) NoSpaceReason() string { return n.Space.Verdict().Reason() }
 
 // ResetQuotaExceeded is called when this member's NOSPACE alarm is recorded. From then on the alarm
 // makes the member refuse.
 func (s *Space) ResetQuotaExceeded() {
 	s.small.ranOut.Store(true)
+	if s.exceeded.Load() {
+		s.small.ranOutOfQuota.Store(true)
+	}
 	s.exceeded.Store(false)
-}
-
-// exceeds reports whether the live data and this many more bytes reach the quota. An observer raises no alarm, so
-// it leaves that to the voters.
-func (s *Space) exceeds(bytes int64) bool {
-	return s.Quota > 0 && s.node.applied.Load().LiveBytes+bytes >= s.Quota && !s.node.status.Load().Observer
 }
 
 // rejects reports whether a leader refuses a forwarded command because there is no space. The
@@ -194,10 +239,23 @@ func (s *Space) rejects(c *command.Command) bool {
 	return s.refusesGrowth() && c.Grows() && !s.allowsForwarded(c)
 }
 
-// refusesGrowth reports whether commands that grow the store may enter the log only within the allowance.
-func (s *Space) refusesGrowth() bool { return s.alarmed() || s.full() && !s.node.Trust.atLeast(Wrong) }
+func (s *Space) refusesGrowth() bool { return s.Verdict().RefusesGrowth }
 
-// alarmed reports whether a NOSPACE alarm is raised for any member.
-func (s *Space) alarmed() bool {
-	return slices.ContainsFunc(s.node.Replica.Machine().Alarms(), func(a machine.Alarm) bool { return a.Type == command.AlarmNoSpace })
+// ExpiryRoom returns the tightest space.Verdict.ExpiryRoom of this member and those that it hears, and the floor of its
+// own disk. A room of 0 sets no limit.
+func (n *Node) ExpiryRoom() (room, floor int64) {
+	d := n.Space.disk.Load()
+	if d == nil {
+		return 1, 0 // the first check follows within moments
+	}
+	room = n.Space.verdictOn(d).ExpiryRoom
+	n.monitor.mu.Lock()
+	defer n.monitor.mu.Unlock()
+	if others := n.monitor.mu.health.ExpiryRoom(); room == 0 || others > 0 && others < room {
+		room = others
+	}
+	return room, d.Floor
 }
+
+// SetPostponed records for the metrics how many expired leases this member does not end for lack of disk space.
+func (n *Node) SetPostponed(leases int) { n.Space.postponed.Store(int64(leases)) }

@@ -41,7 +41,7 @@ func TestSpareLeftByACut(t *testing.T) {
 		return err == nil && slices.ContainsFunc(names, func(name string) bool { return strings.HasSuffix(name, ".spare") })
 	})
 	r.Space.setSpareError(errors.New("no room"))
-	if !r.Space.full() {
+	if !r.Space.Verdict().RefusesGrowth {
 		t.Fatal("a failure was told, and there is room")
 	}
 	wait("there is a spare, and still no room", func() bool {

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"holdfast/internal/cluster/space"
 	"holdfast/internal/lib/metric"
 	"holdfast/internal/state/command"
 )
@@ -13,13 +14,14 @@ func reportStorage(n *Node, r metric.Report) {
 	r.Gauge("etcd_mvcc_db_total_size_in_use_in_bytes", "Bytes of the store that are in use, including history that is not compacted.",
 		float64(sizes.InUse))
 	r.Gauge("holdfast_live_bytes", "Bytes of the live keys and values. The quota counts these.", float64(sizes.Live))
-	space := n.current.Load().space.Load()
+	garbage := n.current.Load().garbage.Load()
 	r.Gauge("holdfast_garbage_bytes", "Bytes of the store that the member can free; an estimate.",
-		float64(space.freeable()))
+		float64(garbage.Freeable()))
 	r.Gauge("holdfast_pinned_bytes", "Bytes that backups, the archive or slow readers keep from being freed.",
-		float64(space.lastingPinned()))
+		float64(garbage.LastingPinned()))
 	r.Gauge("holdfast_reclaim_missing_bytes", "Free disk space that the member lacks to free its garbage; usually 0.",
 		float64(n.current.Load().missingRoom()))
+	n.Space.reportMetrics(r)
 	for limit, f := range map[string]*spaceForecast{"disk": &n.Space.diskForecast, "quota": &n.Space.quotaForecast} {
 		r.Gauge("holdfast_space_left_seconds", "Time until the disk or the quota is full; at most a day.",
 			f.timeLeft().Seconds(), "limit", limit)
@@ -28,6 +30,21 @@ func reportStorage(n *Node, r metric.Report) {
 		r.Gauge("etcd_debugging_server_alarms", "The alarms that the cluster has recorded: 1 for each member and type.",
 			1, "server_id", a.Member.String(), "alarm_type", alarmName(a.Type))
 	}
+}
+
+// reportMetrics reports the verdict about space, which "status" and the doctor read from here.
+func (s *Space) reportMetrics(r metric.Report) {
+	v := s.Verdict()
+	for _, cause := range space.Causes {
+		r.Gauge("holdfast_space_lacking", "1 for what this member lacks to accept writes: disk, inodes, log or quota.",
+			metric.Bool(cause == v.Cause), "cause", cause.String())
+	}
+	r.Gauge("holdfast_space_set_aside_bytes", "Free disk space that is kept for deleting all keys and leases.",
+		float64(v.SetAside))
+	r.Gauge("holdfast_space_uncovered_bytes", "Disk space that the member lacks to delete all keys safely; usually 0.",
+		float64(v.Uncovered))
+	r.Gauge("holdfast_leases_postponed", "Expired leases that this leader does not end for lack of disk space.",
+		float64(s.postponed.Load()))
 }
 
 // alarmName returns etcd's name for a type of alarm.

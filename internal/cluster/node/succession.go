@@ -127,7 +127,7 @@ func (p *Peers) refusalToLead(ctx context.Context, request []byte) string {
 		return "the request is malformed"
 	case n.Corrupt():
 		return "its state is not trusted"
-	case n.Space.low.Load():
+	case n.Space.Verdict().DiskFull:
 		return "its disk is short of space"
 	}
 	for id := range slices.Chunk(request, 8) {

@@ -64,7 +64,7 @@ func (st *stores) removeUnfinished() { st.keepUnfinished("") }
 func (st *stores) expireUnfinished() {
 	u := &st.unfinished
 	u.Lock()
-	due := u.name != "" && (st.node.now()-u.since > unfinishedTTL || st.node.Space.low.Load())
+	due := u.name != "" && (st.node.now()-u.since > unfinishedTTL || st.node.Space.Verdict().DiskFull)
 	u.Unlock()
 	if due {
 		st.removeUnfinished()

@@ -170,8 +170,8 @@ const spareTime = 10 * time.Second
 // log needs. If disk space is scarce, it removes all of them, and otherwise one
 // for each spareTime without a new segment.
 func (w *writer) dropSpares() error {
-	space := &w.node.Space
-	for space.low.Load() || space.spareBytes.Load() < 0 || w.node.now()-w.resized >= spareTime {
+	v := w.node.Space.Verdict()
+	for v.DiskFull || v.Spare < 0 || w.node.now()-w.resized >= spareTime {
 		w.resized = w.node.now()
 		if dropped, err := w.node.Replica.Log().DropSpare(); !dropped {
 			return err

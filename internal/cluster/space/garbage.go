@@ -1,4 +1,4 @@
-package node
+package space
 
 import (
 	"math"
@@ -29,35 +29,37 @@ const (
 	pinnedPatience = 5 * time.Second
 )
 
-// spaceReading is a measurement of the store, and what follows from it. It is not changed once it is published.
-type spaceReading struct {
+// Garbage is a measurement of the store, and what is remembered of earlier ones. It is not changed once it is
+// published. The zero value precedes the first measurement.
+type Garbage struct {
 	mvcc.Space
-	at    time.Duration
+	At    time.Duration
 	slack int64
-	short bool // the disk is short of space
 
 	recent      int64         // Retained, or what is remembered of a higher value
 	pinnedSince time.Duration // the first of the readings since which space has been pinned
 }
 
-// follow completes r with what is remembered from the reading before it.
-func (r *spaceReading) follow(last *spaceReading) {
-	// Readings follow changes, so the last one was true until now.
-	fading := math.Exp(-float64(r.at-last.at) / float64(retainedMemory))
-	r.recent = max(r.Retained, last.Retained+int64(float64(last.recent-last.Retained)*fading))
-	if r.pinnedSince = last.pinnedSince; last.Pinned == 0 {
-		r.pinnedSince = r.at
+// Next returns the measurement that follows r. levelBytes is store.Options.LevelBytes.
+func (r *Garbage) Next(store mvcc.Space, levelBytes int64, at time.Duration) *Garbage {
+	next := &Garbage{Space: store, At: at, slack: slackLevels * levelBytes, pinnedSince: r.pinnedSince}
+	// Measurements follow changes, so the last one was true until now.
+	fading := math.Exp(-float64(at-r.At) / float64(retainedMemory))
+	next.recent = max(store.Retained, r.Retained+int64(float64(r.recent-r.Retained)*fading))
+	if r.Pinned == 0 {
+		next.pinnedSince = at
 	}
+	return next
 }
 
 // garbageLimit returns how many bytes the store may take beyond its retained data.
-func (r *spaceReading) garbageLimit() int64 { return r.recent + r.slack }
+func (r *Garbage) garbageLimit() int64 { return r.recent + r.slack }
 
-// urgency returns the fraction of their pauses that sweeps, merges and file removals skip, from 0 to 1.
-func (r *spaceReading) urgency() float64 {
-	if r.short {
-		return 1
-	}
+// MayPin returns how many bytes of garbage a background reader may pin on a disk with room.
+func (r *Garbage) MayPin() int64 { return int64(calmShare * float64(r.garbageLimit())) }
+
+// urgency returns Verdict.Urgency for a disk with room.
+func (r *Garbage) urgency() float64 {
 	// Both numbers are upper limits. Garbage ignores compression and Pebble's own merges. Files include pinned space
 	// and other records than versions, which no work would free.
 	excess := min(r.Garbage, r.Files-r.recent)
@@ -65,33 +67,14 @@ func (r *spaceReading) urgency() float64 {
 	return min(max((share-calmShare)/(urgentShare-calmShare), 0), 1)
 }
 
-// freeable returns the garbage that operators are told of. Garbage falls only when the reclaimer has merged the whole
+// Freeable returns the garbage that operators are told of. Garbage falls only when the reclaimer has merged the whole
 // store. Until then it includes what Pebble's own merges have freed, and can be many times the size of the files.
-func (r *spaceReading) freeable() int64 { return max(min(r.Garbage, r.Files-r.Retained), 0) }
+func (r *Garbage) Freeable() int64 { return max(min(r.Garbage, r.Files-r.Retained), 0) }
 
-// lastingPinned returns Pinned, once it has lasted for pinnedPatience.
-func (r *spaceReading) lastingPinned() int64 {
-	if r.at-r.pinnedSince < pinnedPatience {
+// LastingPinned returns Pinned, once it has lasted for pinnedPatience.
+func (r *Garbage) LastingPinned() int64 {
+	if r.At-r.pinnedSince < pinnedPatience {
 		return 0
 	}
 	return r.Pinned
-}
-
-// Without urgency the reclaimer works one part in reclaimShare of the time. It may save up its share of reclaimWindow,
-// and never pauses for longer than maxReclaimPause.
-const (
-	reclaimShare    = 40
-	reclaimWindow   = 4 * time.Minute
-	maxReclaimPause = 30 * time.Second
-)
-
-// timeBudget is the time up to which the reclaimer has used its share.
-type timeBudget time.Duration
-
-// spend counts work, and returns the pause that follows it.
-func (b *timeBudget) spend(started, ended time.Duration) time.Duration {
-	used := max(time.Duration(*b), started) + reclaimShare*(ended-started)
-	used = min(used, ended+reclaimWindow+maxReclaimPause)
-	*b = timeBudget(used)
-	return max(used-reclaimWindow-ended, 0)
 }
