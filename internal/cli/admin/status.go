@@ -229,8 +229,11 @@ func withRole(m doctor.Member, state string) string {
 	return state
 }
 
-// canWait reports whether a finding is left out during an outage. The prefix that grows may be its cause.
-func canWait(f doctor.Finding) bool { return f.Severity == doctor.Warning && f.ID != "growing-prefix" }
+// canWait reports whether a finding is left out during an outage. The prefix that grows may be its cause, and
+// leases that do not end are a part of it.
+func canWait(f doctor.Finding) bool {
+	return f.Severity == doctor.Warning && f.ID != "growing-prefix" && f.ID != "expiry-postponed"
+}
 
 // otherFindings returns the findings that neither the first line of "status" nor its table of members shows,
 // one for each ID and at most maxOtherFindings. A last line counts the rest. If the cluster is degraded or

@@ -179,13 +179,20 @@ func (f *facts) checkMember(r *findingList, m *endpointState) {
 	if len(m.unready) > 0 && !explained && (m.fault() == health.None || m.fault().OfLinks()) { // the others are reported
 		r.add("not-ready", "endpoint", m.endpoint, "checks", strings.Join(m.unready, "; "))
 	}
+	f.checkDeletions(r, m)
 	f.checkReclaiming(r, m)
 	f.checkForecast(r, m)
 	f.checkGrowth(r)
 	used := m.liveBytes()
 	// A negative value means that there is no quota.
 	if quota := m.status.DbSizeQuota; quota > 0 && !observer && float64(used) > f.limits.QuotaShare*float64(quota) {
-		r.add("near-quota", "endpoint", m.endpoint, "share", fmt.Sprintf("%.0f%%", 100*float64(used)/float64(quota)), "used", shell.Size(used), "quota", shell.Size(quota))
+		advice := ""
+		// etcd's quota also counts history.
+		if _, countsLive := m.metrics.get("holdfast_live_bytes"); !countsLive && len(m.metrics) > 0 {
+			advice = "Compact and delete what is not needed, or raise --quota-backend-bytes before writes are refused."
+		}
+		r.addAdvised("near-quota", advice, "endpoint", m.endpoint, "used", shell.Size(used), "quota", shell.Size(quota),
+			"share", fmt.Sprintf("%.0f%%", 100*float64(used)/float64(quota)))
 	}
 }
 
@@ -194,7 +201,7 @@ func (m *endpointState) liveBytes() int64 {
 	if live, ok := m.metrics.get("holdfast_live_bytes"); ok {
 		return int64(live)
 	}
-	return m.status.DbSizeInUse
+	return (*etcdserverpb.StatusResponse)(m.status).GetDbSizeInUse()
 }
 
 // failureGauges has the condition that each gauge reports when it is 1.
@@ -237,14 +244,15 @@ func (f *facts) checkMetrics(r *findingList, m *endpointState) {
 	}
 	free, ok := m.metrics.get("holdfast_disk_free_bytes")
 	reserve, _ := setting("min-free-bytes")
+	setAside := m.metrics.value("holdfast_space_set_aside_bytes")
 	total := m.metrics.value("holdfast_disk_total_bytes")
-	if ok && free < max(float64(f.limits.freeBytes(uint64(total))), 2*reserve) {
+	if ok && (free < float64(f.limits.freeBytes(uint64(total))) || m.space(false).Spare < 0) {
 		id := "little-disk-space"
 		if observer {
 			id = "observer-disk-space"
 		}
 		r.add(id, "endpoint", m.endpoint, "name", f.nameAt(m), "free", shell.Size(int64(free)),
-			"reserve", shell.Size(int64(reserve)))
+			"reserve", shell.Size(int64(reserve+setAside)))
 	}
 	if pending := m.metrics.value("etcd_server_proposals_pending"); int(pending) > f.limits.Pending {
 		r.add("proposals-pending", "endpoint", m.endpoint, "count", fmt.Sprint(pending))
@@ -261,7 +269,8 @@ func (f *facts) checkMetrics(r *findingList, m *endpointState) {
 		return
 	}
 	history := m.status.DbSizeInUse - m.liveBytes()
-	if room := free - reserve + float64(history); free > reserve && history > m.liveBytes() && float64(history) > f.limits.HistoryShare*room {
+	room := free - setAside - reserve
+	if room > 0 && history > m.liveBytes() && float64(history) > f.limits.HistoryShare*(room+float64(history)) {
 		r.add("history-fills-disk", "endpoint", m.endpoint, "history", shell.Size(history), "free", shell.Size(int64(free)), "revision", fmt.Sprint(m.status.Header.Revision))
 	} else if current-compacted > float64(f.limits.Revisions) {
 		r.add("no-compaction", "endpoint", m.endpoint, "revisions", fmt.Sprintf("%.0f", current-compacted))

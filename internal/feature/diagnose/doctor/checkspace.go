@@ -2,12 +2,15 @@ package doctor
 
 import (
 	"context"
+	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"holdfast/internal/cluster/health"
+	"holdfast/internal/cluster/space"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/forecast"
 	"holdfast/internal/lib/shell"
@@ -23,10 +26,58 @@ func (m *endpointState) hasNoSpaceAlarm() bool {
 	return slices.ContainsFunc(m.alarms, func(a *pb.AlarmMember) bool { return a.Alarm == pb.AlarmType_NOSPACE })
 }
 
+// space returns the member's verdict about its space. etcd and releases up to 0.6.0 report none, so the same rule is
+// applied to the facts that they do report. ownAlarm says that NOSPACE is raised for the member.
+func (m *endpointState) space(ownAlarm bool) space.Verdict {
+	bytes := func(name string, pair ...string) int64 { return int64(m.metrics.value(name, pair...)) }
+	free, known := m.metrics.get("holdfast_disk_free_bytes")
+	status := (*pb.StatusResponse)(m.status) // it may be nil
+	reason := fmt.Sprint(status.GetErrors())
+	v := space.Decide(&space.Facts{
+		Disk: &space.Disk{
+			Known: known, Free: int64(free), Reserve: bytes("holdfast_setting", "name", "min-free-bytes"),
+			NoInodes: strings.Contains(reason, "inodes"), WasFull: ownAlarm,
+			Deletion: bytes("holdfast_space_set_aside_bytes"), Counted: true, Covered: true,
+		},
+		LogBlocked: strings.Contains(reason, "--wal-dir"),
+		Quota:      status.GetDbSizeQuota(), Live: m.liveBytes(), Alarmed: ownAlarm, OwnAlarm: ownAlarm,
+	})
+	uncovered, reports := m.metrics.get("holdfast_space_uncovered_bytes")
+	if !reports {
+		return v
+	}
+	v.Cause, v.Uncovered = space.None, int64(uncovered)
+	for _, cause := range space.Causes {
+		if m.metrics.on("holdfast_space_lacking", "cause", cause.String()) {
+			v.Cause = cause
+		}
+	}
+	v.DiskFull = v.Cause != space.None && v.Cause != space.NoQuota
+	return v
+}
+
 // diskIsFull reports whether the member's disk has no room for writes. An idle member has no fault yet.
 func (m *endpointState) diskIsFull() bool {
-	free, known := m.metrics.get("holdfast_disk_free_bytes")
-	return m.fault() == health.DiskFull || known && free < m.metrics.value("holdfast_setting", "name", "min-free-bytes")
+	return m.fault() == health.DiskFull || m.space(false).DiskFull
+}
+
+const adviceRoomToDelete = "A large deletion can stop the member until you free {missing} on its disk, " +
+	"or enlarge it. If you cannot, delete in small parts, and compact after each."
+
+// checkDeletions reports a disk that has no room to delete all keys, and the leases that wait for that room.
+func (f *facts) checkDeletions(r *findingList, m *endpointState) {
+	if leases := int64(m.metrics.value("holdfast_leases_postponed")); leases > 0 {
+		r.add("expiry-postponed", "leases", shell.Count(leases, "expired lease"))
+	}
+	if v := m.space(false); v.Uncovered > 0 {
+		r.add("no-room-to-delete", "endpoint", m.endpoint, "missing", sizeAtLeast(v.Uncovered))
+	}
+}
+
+// sizeAtLeast prints a size, rounded up.
+func sizeAtLeast(bytes int64) string {
+	_, enough := roundFigures(bytes)
+	return shell.Size(enough)
 }
 
 const adviceRoomToReclaim = "Free {room} on the member's disk, or enlarge it. " +
@@ -38,8 +89,7 @@ func (m *endpointState) missingRoom() string {
 	if missing <= 0 {
 		return ""
 	}
-	_, enough := roundFigures(missing)
-	return shell.Size(enough)
+	return sizeAtLeast(missing)
 }
 
 // checkReclaiming reports a member that cannot free its garbage.

@@ -1,7 +1,12 @@
 package doctor
 
 import (
+	"fmt"
+	"strings"
 	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"holdfast/internal/holdfastpb"
 )
@@ -57,4 +62,31 @@ func TestMissingRoom(t *testing.T) {
 	o.Members[0].Metrics = "holdfast_reclaim_missing_bytes 7310000\n"
 	expect(t, Summarize(o, nil).Findings, "reclaim-blocked",
 		"The member at "+o.Members[0].Member.ClientUrls[0]+" needs 7.4 MB more disk space to remove compacted data.")
+}
+
+// The advice follows the member's own verdict. A compaction is not advised where only the quota is reached.
+func TestAdviceFollowsVerdict(t *testing.T) {
+	t.Parallel()
+	const common = `holdfast_setting{name="min-free-bytes"} 1e6
+holdfast_disk_free_bytes 3e6
+holdfast_live_bytes 1e6
+`
+	for _, c := range []struct{ metrics, want, unwanted string }{
+		{`holdfast_space_lacking{cause="quota"} 1` + "\nholdfast_space_uncovered_bytes 0", "did not fit", "compaction"},
+		{`holdfast_space_lacking{cause="inodes"} 1` + "\nholdfast_space_uncovered_bytes 0", "df -i", "compaction"},
+		{`holdfast_space_lacking{cause="disk"} 1` + "\nholdfast_space_uncovered_bytes 0\n" +
+			"holdfast_space_set_aside_bytes 2.1e6", "holdfast compaction 7", "small parts"},
+		{`holdfast_space_lacking{cause="disk"} 1` + "\nholdfast_space_uncovered_bytes 7.12e6\n" +
+			"holdfast_space_set_aside_bytes 9e6", "until you free 7.2 MB", "did not fit"},
+	} {
+		status := &clientv3.StatusResponse{Header: &pb.ResponseHeader{MemberId: 1, Revision: 7}, DbSize: 5e6}
+		status.DbSizeQuota = 2e6
+		m := &endpointState{status: status, metrics: parseMetrics(common + c.metrics)}
+		m.id = 1
+		r := &findingList{}
+		(&facts{endpoints: []*endpointState{m}}).addNoSpace(r, 1)
+		if got := fmt.Sprint(r.findings); !strings.Contains(got, c.want) || strings.Contains(got, c.unwanted) {
+			t.Errorf("for %q: %s", c.metrics, got)
+		}
+	}
 }

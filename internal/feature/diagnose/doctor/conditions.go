@@ -37,6 +37,9 @@ var clusterConditions = []Condition{
 	{"link-cut", Error, "The link between {name} and {others} does not work.",
 		"Check the network and the firewalls between the machines, in both directions, at the ports of their peer URLs. If small packets pass, check the MTU. Then check again: \"holdfast status\"."},
 	// "status" shows only the first few warnings. These come first, because they announce an outage.
+	{"expiry-postponed", Warning, "The end of {leases} is postponed: a member's disk has no room to delete the keys.",
+		"Free space on the full disks, or enlarge them. The leases then end by themselves."},
+	{"no-room-to-delete", Warning, "The disk of {endpoint} has no room to delete all keys.", adviceRoomToDelete},
 	{"reclaim-blocked", Warning, "The member at {endpoint} needs {room} more disk space to remove compacted data.",
 		adviceRoomToReclaim},
 	{"disk-filling", Warning, "At its current rate, the disk of {endpoint} is full in about {time}.",
@@ -136,7 +139,7 @@ var memberConditions = []Condition{
 		"Set --auto-compaction-retention=1h on every member, unless kube-apiserver compacts this cluster. " +
 			"To discard the history now: \"holdfast compaction {revision}\"."},
 	{"near-quota", Warning, "The member at {endpoint} uses {share} of its quota: {used} of {quota}.",
-		"Compact and delete what is not needed, or raise --quota-backend-bytes before writes are refused."},
+		"Delete keys that are not needed, or raise --quota-backend-bytes before writes are refused."},
 	{"little-disk-space", Warning, "Only {free} are free on the disk of {endpoint}.",
 		"Free up space or enlarge the disk: below {reserve} writes that need space are refused."},
 	{"proposals-pending", Warning, "{count} writes at {endpoint} are waiting to be committed.",

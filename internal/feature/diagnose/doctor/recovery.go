@@ -10,7 +10,6 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"holdfast/internal/cluster/quorum"
-	"holdfast/internal/lib/shell"
 )
 
 // The advice for the situations of docs/operations/troubleshooting.md. A line is a step. A test compares the steps with that page.
@@ -84,9 +83,11 @@ const (
 		"or raise --quota-backend-bytes above {needed} on every member." + adviceAlarmClears
 	adviceDisarm = "No member has this ID, so freeing space does not clear the alarm. " +
 		"Unless somebody has raised it to stop writes, clear it: \"holdfast alarm disarm\"."
-	adviceHasSpace = "The member has space now, so the alarm clears itself within a minute."
-	adviceHistory  = "The keys and values take {live}; the rest of the store is history. Discard it up to the current revision: " +
-		"\"holdfast compaction {revision}\"." + adviceAlarmClears +
+	adviceHasSpace     = "The member has space now, so the alarm clears itself within a minute."
+	adviceLargeRequest = "A request did not fit into the quota of {quota}. The alarm clears itself within a minute. " +
+		"If it returns, delete keys or raise --quota-backend-bytes on every member."
+	adviceHistory = "The keys and values take {live}; the rest of the store is history. " +
+		"Discard it up to the current revision: \"holdfast compaction {revision}\"." + adviceAlarmClears +
 		" If it stays, delete keys and compact again, or enlarge the disk."
 	adviceRetention = "\nTo prevent this, set --auto-compaction-retention=1h on every member. " +
 		"For Kubernetes, leave it at 0 and shorten kube-apiserver's --etcd-compaction-interval."
@@ -273,42 +274,6 @@ func (f *facts) argumentFor(member *pb.Member) string {
 		return fmt.Sprintf("%x", member.ID)
 	}
 	return nameOf(member)
-}
-
-// addNoSpace adds the finding for the alarm NOSPACE of a member, with the way out that fits its cause.
-func (f *facts) addNoSpace(r *findingList, id uint64) {
-	advice, pairs := "", []string{"member", fmt.Sprintf("%x", id)}
-	if m := f.stateOf(id); m != nil {
-		live, quota, revision := m.liveBytes(), m.status.DbSizeQuota, m.status.Header.Revision
-		pairs = append(pairs, "live", shell.Size(live), "quota", shell.Size(quota), "revision", fmt.Sprint(revision))
-		// The alarm clears itself an eighth below the quota, and an eighth above the reserve of the disk.
-		reserve := m.metrics.value("holdfast_setting", "name", "min-free-bytes")
-		free := m.metrics.value("holdfast_disk_free_bytes")
-		missing := reserve*9/8 - free
-		if target := quota / 8 * 7; quota > 0 && live > target {
-			advice = adviceQuota
-			// Each figure is rounded to its safe side, so that an operator who just meets it ends the alarm.
-			below, _ := roundFigures(target)
-			_, above := roundFigures((live + 6) / 7 * 8)
-			pairs = append(pairs, "target", shell.Size(below), "needed", shell.Size(above))
-		} else if why := fmt.Sprint(m.status.Errors); strings.Contains(why, "inodes") || strings.Contains(why, "--wal-dir") { // see node.NoSpaceReason
-			advice = adviceNoFiles
-		} else if room := m.missingRoom(); room != "" {
-			advice, pairs = adviceRoomToReclaim, append(pairs, "room", room)
-		} else if free > 4*reserve { // with less, a shortage returns whenever the log grows
-			advice = adviceHasSpace
-		} else if pinned := m.pinnedBytes(); pinned > 0 {
-			advice, pairs = advicePinned, append(pairs, "pinned", shell.Size(pinned))
-		} else if revision > int64(m.metrics.value("etcd_debugging_mvcc_compact_revision")) && float64(m.status.DbSize) >= missing {
-			advice = adviceHistory
-			if policy := m.metrics.value("holdfast_setting", "name", "auto-compaction"); policy == 0 {
-				advice += adviceRetention
-			}
-		}
-	} else if len(f.members) > 0 && f.member(id) == nil {
-		advice = adviceDisarm
-	}
-	r.addAdvised("alarm-no-space", advice, pairs...)
 }
 
 // roundFigures rounds n down and up to two significant digits, which shell.Size prints exactly.

@@ -35,7 +35,7 @@ var sections = []struct {
 		"member-disk-full", "newcomer-disk-full", "directory-disk-full"}},
 	{"operations/troubleshooting.md#the-disk-is-full", []string{
 		"alarm-no-space", "reclaim-blocked", "disk-filling", "growing-prefix", "history-fills-disk",
-		"little-disk-space"}},
+		"little-disk-space", "no-room-to-delete", "expiry-postponed"}},
 	{"operations/troubleshooting.md#a-member-refuses-to-start", []string{
 		"cluster-mismatch", "directory-disowned", "start-refused", "data-nearby"}},
 	{"operations/alerts.md#etcdinsufficientmembers", []string{"no-quorum"}},

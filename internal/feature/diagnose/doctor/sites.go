@@ -135,7 +135,7 @@ func ObstacleToVote(r *holdfastpb.MemberReport) string {
 	case quota > 0 && live >= quota:
 		return fmt.Sprintf("it has %s of live data, and its --quota-backend-bytes allows %s",
 			shell.Size(int64(live)), shell.Size(int64(quota)))
-	case m.fault() == health.DiskFull:
+	case m.diskIsFull():
 		return "its disk is full"
 	}
 	return ""

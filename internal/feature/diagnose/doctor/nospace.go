@@ -1,0 +1,54 @@
+package doctor
+
+import (
+	"fmt"
+
+	"holdfast/internal/cluster/space"
+	"holdfast/internal/lib/shell"
+)
+
+// addNoSpace adds the finding for the alarm NOSPACE of a member, with the way out that fits its cause.
+func (f *facts) addNoSpace(r *findingList, id uint64) {
+	advice, pairs := "", []string{"member", fmt.Sprintf("%x", id)}
+	if m := f.stateOf(id); m != nil {
+		v, live, quota := m.space(true), m.liveBytes(), m.status.DbSizeQuota
+		// Each figure is rounded to its safe side, so that an operator who just meets it ends the alarm.
+		target, _ := roundFigures(space.QuotaTarget(quota))
+		pairs = append(pairs, "live", shell.Size(live), "quota", shell.Size(quota),
+			"target", shell.Size(max(target, 0)), "needed", sizeAtLeast((live+6)/7*8),
+			"revision", fmt.Sprint(m.status.Header.Revision), "missing", sizeAtLeast(v.Uncovered),
+			"room", m.missingRoom(), "pinned", shell.Size(m.pinnedBytes()))
+		if advice = m.wayOut(v); v.Uncovered > 0 {
+			advice += "\n" + adviceRoomToDelete
+		}
+	} else if len(f.members) > 0 && f.member(id) == nil {
+		advice = adviceDisarm
+	}
+	r.addAdvised("alarm-no-space", advice, pairs...)
+}
+
+// wayOut returns the advice for a member that has raised NOSPACE, and whose verdict is v.
+func (m *endpointState) wayOut(v space.Verdict) string {
+	quota := m.status.DbSizeQuota
+	reserve := int64(m.metrics.value("holdfast_setting", "name", "min-free-bytes"))
+	hasHistory := m.status.Header.Revision > int64(m.metrics.value("etcd_debugging_mvcc_compact_revision"))
+	switch {
+	case quota > 0 && m.liveBytes() > space.QuotaTarget(quota): // this keeps the alarm, whatever else is lacking
+		return adviceQuota
+	case v.Cause == space.NoQuota:
+		return adviceLargeRequest
+	case v.Cause == space.NoInodes || v.Cause == space.NoLogSegment:
+		return adviceNoFiles
+	case m.missingRoom() != "":
+		return adviceRoomToReclaim
+	case v.Remainder > 4*reserve: // with less, a shortage returns whenever the log grows
+		return adviceHasSpace
+	case m.pinnedBytes() > 0:
+		return advicePinned
+	case !hasHistory || m.status.DbSize < v.Missing:
+		return adviceNoSpace
+	case m.metrics.value("holdfast_setting", "name", "auto-compaction") == 0:
+		return adviceHistory + adviceRetention
+	}
+	return adviceHistory
+}
