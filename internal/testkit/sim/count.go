@@ -24,6 +24,7 @@ var Wanted = []string{
 	"worlds with auth", "refused for want of rights", "worlds of five members", "indexes of keys", "members with packed values",
 	"encrypted members with packed values",
 	"firewalls", "leaders found gone", "hand-overs by priority", "lasting faults", "worlds with uneven hardware",
+	"merges of the reclaimer", "waste freed by the reclaimer",
 }
 
 // takenLease is a lease that exists after its first grant. The machine refuses every further grant

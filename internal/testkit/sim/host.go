@@ -90,6 +90,7 @@ type life struct {
 	early    atomic.Pointer[survey.Status] // with a list: its answer while it has no member
 	waiting  atomic.Pointer[string]        // and what it waits for
 
+	closing   atomic.Bool // see closeMember
 	recording atomic.Bool // it records that its history is replaced, and its process ends only after that
 	trap      *trap       // nil unless the life is to end at an operation of its disk
 
@@ -285,6 +286,7 @@ func (l *life) run(c *config.Config) {
 		Transport:         func(id wiring.Identity) (node.Transport, error) { return l.port, l.identify(id) },
 		Clock:             lifeClock{l.host.clock, l},
 		ManualCompactions: true,
+		ManualReclaims:    w.o.Reclaims,
 		BeforeApply:       l.beforeApply,
 		ObjectStore:       w.bucket(l.host.name),
 	}
@@ -301,7 +303,7 @@ func (l *life) run(c *config.Config) {
 	l.mu.opened = true
 	l.mu.Unlock()
 	if !l.state.CompareAndSwap(opening, listening) {
-		m.Close(false)
+		l.closeMember(false)
 		l.mu.Lock()
 		l.mu.opened = false
 		l.mu.Unlock()
@@ -408,9 +410,17 @@ func (w *World) reap(l *life) {
 			m.Node().Fail(errEnded)
 			m.Stop()
 			l.group.Wait()
-			m.Close(false)
+			l.closeMember(false)
 		}
 	}()
+}
+
+// closeMember closes the member once. A crash may come while a stop is closing it. A second call would then wait for a
+// mutex, and so stop the time for which a merge of the first one waits.
+func (l *life) closeMember(clean bool) {
+	if !l.closing.Swap(true) {
+		l.member().Close(clean)
+	}
 }
 
 // stop asks the member's process to end, and waits for it in the background.
@@ -430,7 +440,7 @@ func (h *host) stop() {
 		l.state.Store(stopping)
 		l.cancel()
 		l.group.Wait()
-		l.member().Close(true)
+		l.closeMember(true)
 	}()
 	w.await(stopped, func() {
 		w.graves--

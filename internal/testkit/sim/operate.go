@@ -127,6 +127,9 @@ func (h *host) compactEngine() {
 	l.work(func(ctx context.Context) {
 		defer close(done)
 		_ = l.handler().WithStore(func(db *store.DB) error {
+			if h.w.o.Reclaims {
+				return h.w.reclaimNow(ctx, db)
+			}
 			if err := db.Flush(); err != nil {
 				return err
 			}

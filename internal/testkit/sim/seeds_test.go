@@ -39,6 +39,9 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
+// reclaimsOf: one of this many seeds has Options.Reclaims.
+const reclaimsOf = 9
+
 // twice: one of this many seeds is run twice, to compare the traces.
 const twice = 8
 
@@ -88,6 +91,7 @@ func runSeed(t *testing.T, seed uint64, o Options) (Result, string, check.Report
 			return ring
 		}
 	}
+	o.Reclaims = seed%reclaimsOf == 0
 	runtime.GC()
 	defer debug.SetGCPercent(debug.SetGCPercent(-1))
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(2 << 30))

@@ -104,7 +104,7 @@ func (l *workload) learn(op *check.Operation) {
 
 func (l *workload) value() string {
 	l.values++
-	return fmt.Sprintf("v%d", l.values)
+	return fmt.Sprintf("v%d", l.values) + l.w.padding(l.values)
 }
 
 func (s *simClient) key() string { return fmt.Sprintf("k%d", s.rng.IntN(s.keys)) }

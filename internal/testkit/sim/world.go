@@ -47,6 +47,8 @@ type Options struct {
 	Mistakes, OldRules bool
 	// Recoveries, with Mistakes, makes running members look for a recovery that has replaced their history.
 	Recoveries bool
+	// Reclaims lets the members free space by themselves, and makes some values large.
+	Reclaims bool
 	// Tune changes the settings of every member. It may be nil.
 	Tune func(*config.Config)
 	// Keys returns the master keys of a host's member, or nil for a plain member. Keys may be nil.
@@ -211,8 +213,13 @@ func (w *World) sizes() wiring.Sizes {
 	if w.o.Sizes != (wiring.Sizes{}) {
 		return w.o.Sizes
 	}
-	return wiring.Sizes{SegmentBytes: 16 << 10, MemTableBytes: 1 << 20, FlushLogBytes: 24 << 10, FlushLogEntries: 150, KeepLogBytes: 48 << 10, IndexSearches: 1,
+	sizes := wiring.Sizes{SegmentBytes: 16 << 10, MemTableBytes: 1 << 20, FlushLogBytes: 24 << 10,
+		FlushLogEntries: 150, KeepLogBytes: 48 << 10, IndexSearches: 1,
 		ArchiveInterval: 200 * time.Millisecond, ArchiveFanIn: 4}
+	if w.o.Reclaims {
+		sizes.LevelBytes = reclaimLevelBytes
+	}
+	return sizes
 }
 
 // rng returns the random numbers of the source with this name.
