@@ -8,6 +8,12 @@ export HOLDFAST_EVERY_BYTE=1 HOLDFAST_POWER_CUTS=2000 HOLDFAST_FAILURES=500 HOLD
 export HOLDFAST_WRITE_BACKS=40
 tests='Crash|PowerCut|Fail|Damage|Flip|Torn|Corrupt|Full|Missing|Witness|Adopted|Stall|Encrypted|SameState|AgreesWithModel'
 packages=$(scripts/packages-with-tests.sh "$tests")
+# These fill real file systems. Each run has twelve clusters, so they are repeated less often.
+volumes='^TestFullDisk(StopsNoMember|AfterOthersTookIt)Integration$'
+code=0
+HOLDFAST_ALL_FULL_DISKS=1 go test -count "${DISK_FAULTS_VOLUMES:-2}" -timeout "${DISK_FAULTS_TIMEOUT:-2h}" \
+	-run "$volumes" ./test/e2e || code=$?
 # shellcheck disable=SC2086 # packages is a list
-exec go test -count "${DISK_FAULTS_COUNT:-${CRASH_COUNT:-20}}" -timeout "${DISK_FAULTS_TIMEOUT:-${CRASH_TIMEOUT:-2h}}" \
-	-run "$tests" $packages
+go test -count "${DISK_FAULTS_COUNT:-${CRASH_COUNT:-20}}" -timeout "${DISK_FAULTS_TIMEOUT:-${CRASH_TIMEOUT:-2h}}" \
+	-run "$tests" -skip "$volumes" $packages
+exit "$code"

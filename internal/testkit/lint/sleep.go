@@ -26,11 +26,13 @@ var sleepers = map[string]string{
 	"internal/feature/migrate/follow/window_test.go":       onlyInBubbles,
 	"internal/feature/recovery/archive/encryption_test.go": onlyInBubbles,
 
-	"internal/testkit/chaos/fleet_test.go": anyMoment,
-	"test/parity/journey_test.go":          anyMoment,
-	"test/parity/journey_ledger_test.go":   anyMoment,
-	"test/parity/killcutover_test.go":      anyMoment,
-	"test/robustness/faults_test.go":       anyMoment,
+	"internal/testkit/chaos/fleet_test.go":   anyMoment,
+	"test/e2e/fulldisk_linux_test.go":        anyMoment,
+	"test/e2e/fulldisk_ledger_linux_test.go": "it pauses between refused writes, for as long as the refusals must last",
+	"test/parity/journey_test.go":            anyMoment,
+	"test/parity/journey_ledger_test.go":     anyMoment,
+	"test/parity/killcutover_test.go":        anyMoment,
+	"test/robustness/faults_test.go":         anyMoment,
 }
 
 const (

@@ -1,0 +1,299 @@
+package e2e
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/dustin/go-humanize"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"holdfast/internal/config"
+	"holdfast/internal/testkit/launch"
+	"holdfast/internal/testkit/servertest"
+)
+
+// These tests run real processes on real file systems. CI runs a few cases with little data. With
+// HOLDFAST_ALL_FULL_DISKS, each file system runs with one and with three members, with more data, and fills twice.
+// HOLDFAST_BINARY names another release to test.
+
+// fullDiskCase is a file system and the size of a cluster.
+type fullDiskCase struct {
+	fileSystem string
+	members    int
+}
+
+// runFullDiskCases runs test on a new cluster for each case of CI, or for all cases.
+func runFullDiskCases(t *testing.T, cases []fullDiskCase, test func(*volumeCluster)) {
+	all := servertest.FromEnv(t, "HOLDFAST_ALL_FULL_DISKS", 0) > 0
+	if all {
+		cases = nil
+		for _, fileSystem := range launch.FileSystems {
+			cases = append(cases, fullDiskCase{fileSystem, 1}, fullDiskCase{fileSystem, 3})
+		}
+	}
+	for _, one := range cases {
+		t.Run(fmt.Sprint(one.fileSystem, "-", one.members), func(t *testing.T) { test(startOnVolumes(t, one, all)) })
+	}
+}
+
+// TestFullDiskStopsNoMemberIntegration checks the first guarantee about space. Clients write until the alarm stays.
+// Deletions of any size, the end of leases and a compaction must then give the space back. Members are killed
+// meanwhile, but none may stop by itself or fail to start.
+func TestFullDiskStopsNoMemberIntegration(t *testing.T) {
+	runFullDiskCases(t, []fullDiskCase{{"ext4", 3}, {"xfs", 1}, {"btrfs", 1}}, func(c *volumeCluster) {
+		for range c.rounds {
+			keys := newKeyLedger(c)
+			keys.fill()
+			keys.verify()
+			filled := c.takenByStores()
+			keys.beginRemoval()
+			for range c.random.IntN(3) {
+				c.killOne(time.Second)
+			}
+			keys.completeRemoval()
+			c.compactUntilFreed(filled)
+			keys.verify()
+		}
+	})
+}
+
+// TestFullDiskAfterOthersTookItIntegration checks the second guarantee. Another program takes the space, and a client
+// deletes all keys. A member must then serve or exit with the error, also at its next starts, and obey SIGTERM. It
+// must serve with the room that it has asked for.
+func TestFullDiskAfterOthersTookItIntegration(t *testing.T) {
+	runFullDiskCases(t, []fullDiskCase{{"ext4", 1}}, func(c *volumeCluster) {
+		keys := newKeyLedger(c)
+		keys.fill()
+		for i := range c.Members {
+			c.leave(i, c.random.Int64N(c.reserve))
+		}
+		keys.deleteAllOnce()
+		for _, m := range c.Members {
+			c.terminate(m)
+		}
+		for range 2 {
+			for _, m := range c.Members {
+				c.must(m.Start())
+			}
+			time.Sleep(c.moment(2 * time.Second))
+			for _, m := range c.Members {
+				c.terminate(m)
+			}
+		}
+		for i := range c.Members {
+			c.startWithRoomAskedFor(i)
+		}
+		keys.verify()
+	})
+}
+
+// volumeCluster is a cluster whose members each have a file system of their own.
+type volumeCluster struct {
+	*launch.Cluster
+	t       *testing.T
+	random  *rand.Rand
+	client  *clientv3.Client
+	volumes []*launch.Volume
+	room    []int64 // free bytes of each volume before the first start
+	reserve int64
+	rounds  int
+}
+
+// startOnVolumes starts a cluster on volumes of a random size. Other data takes most of each from the beginning, to
+// keep the test short. What it leaves differs a little between members.
+func startOnVolumes(t *testing.T, one fullDiskCase, long bool) *volumeCluster {
+	c := &volumeCluster{t: t, random: rand.New(rand.NewPCG(servertest.Seed(t), 0)), rounds: 1}
+	size, reserves := int64(launch.LeastVolumeBytes), 4+c.random.Float64()
+	if one.fileSystem == "ext4" {
+		size /= 2
+	}
+	if long {
+		size, reserves, c.rounds = size+c.random.Int64N(size/2), 4+2*c.random.Float64(), 2
+	}
+	for range one.members { // before the cluster, so that they are unmounted after its end
+		c.volumes = append(c.volumes, servertest.Volume(t, one.fileSystem, size))
+	}
+	c.Cluster = servertest.NewCluster(t, launch.Config{Size: one.members})
+	for i, m := range c.Members {
+		total, _, err := c.volumes[i].Usage()
+		c.reserve = int64(config.DiskReserve(uint64(total)))
+		c.leave(i, int64(float64(c.reserve)*(reserves+c.random.Float64()/4)))
+		c.room = append(c.room, c.free(i))
+		data := filepath.Join(c.volumes[i].Dir, "data")
+		c.must(errors.Join(err, os.Mkdir(data, 0o700), os.Symlink(data, m.Dir)))
+	}
+	t.Logf("disks of %d bytes have %d free, with a reserve of %d", size, c.room, c.reserve)
+	c.must(c.Start(within(t)))
+	settings := c.ClientConfig()
+	settings.MaxCallRecvMsgSize = 1 << 30
+	client, err := clientv3.New(settings)
+	c.must(err)
+	t.Cleanup(func() { _ = client.Close() })
+	c.client = client
+	return c
+}
+
+func (c *volumeCluster) must(err error) {
+	c.t.Helper()
+	if err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+func (c *volumeCluster) leave(member int, bytes int64) { c.must(c.volumes[member].Leave(bytes)) }
+
+func (c *volumeCluster) free(member int) int64 {
+	_, free, err := c.volumes[member].Usage()
+	c.must(err)
+	return free
+}
+
+// moment returns a random duration below limit. Short ones are more likely, because a deletion begins at once.
+func (c *volumeCluster) moment(limit time.Duration) time.Duration {
+	return time.Duration(float64(limit) * c.random.Float64() * c.random.Float64())
+}
+
+// attemptTimeout is the time limit for one request. A request may be lost with a killed member.
+const attemptTimeout = 15 * time.Second
+
+// until repeats try until it succeeds. The test fails as soon as a member has stopped by itself.
+func (c *volumeCluster) until(what string, try func(context.Context) error) {
+	c.t.Helper()
+	deadline := time.Now().Add(3 * waitTimeout)
+	for {
+		for i, m := range c.Members {
+			if !m.Running() {
+				c.t.Fatalf("%s: %s has stopped by itself, and has %d bytes free", what, m, c.free(i))
+			}
+		}
+		ctx, cancel := context.WithTimeout(context.Background(), attemptTimeout)
+		err := try(ctx)
+		cancel()
+		if err == nil {
+			return
+		}
+		if time.Now().After(deadline) {
+			c.t.Fatalf("%s: %v", what, err)
+		}
+		time.Sleep(100 * time.Millisecond)
+	}
+}
+
+// killOne kills a random member at a random moment within limit, and starts it again.
+func (c *volumeCluster) killOne(limit time.Duration) {
+	c.t.Helper()
+	time.Sleep(c.moment(limit))
+	c.until("before a kill", func(context.Context) error { return nil })
+	m := c.Members[c.random.IntN(len(c.Members))]
+	m.Kill()
+	c.must(m.Start())
+}
+
+// takenByStores returns for each member how much free space its file system has lost to anything but the log.
+func (c *volumeCluster) takenByStores() (taken []int64) {
+	for i, v := range c.volumes {
+		bytes := c.room[i] - c.free(i)
+		_ = filepath.WalkDir(filepath.Join(v.Dir, "data", "log"), func(_ string, file fs.DirEntry, err error) error {
+			if err != nil {
+				return nil //nolint:nilerr // the member has removed a segment
+			}
+			if info, err := file.Info(); err == nil {
+				bytes -= info.Size()
+			}
+			return nil
+		})
+		taken = append(taken, bytes)
+	}
+	return taken
+}
+
+// compactUntilFreed compacts the history of a store without keys. The alarm must end, and each file system must get back
+// most of what the full store has taken.
+func (c *volumeCluster) compactUntilFreed(filled []int64) {
+	c.t.Helper()
+	c.until("compact", func(ctx context.Context) error {
+		r, err := c.client.Get(ctx, "none")
+		if err == nil {
+			_, err = c.client.Compact(ctx, r.Header.Revision)
+		}
+		if errors.Is(err, rpctypes.ErrCompacted) {
+			return nil
+		}
+		return err
+	})
+	if c.random.IntN(2) == 0 {
+		c.killOne(time.Second)
+	}
+	c.until("get the space back", func(ctx context.Context) error {
+		for i, taken := range c.takenByStores() {
+			// A store that is far from its reserve may keep some garbage.
+			if taken > filled[i]/4+c.reserve/2 {
+				return fmt.Errorf("the store of %s took %d bytes, and takes %d", c.Members[i], filled[i], taken)
+			}
+		}
+		_, err := c.client.Put(ctx, "large", strings.Repeat("x", 100_000))
+		return err
+	})
+	c.t.Logf("the stores took %d bytes, and take %d", filled, c.takenByStores())
+}
+
+// terminate stops a member with SIGTERM. If it has ended by itself instead, it must have said that it lacks space.
+func (c *volumeCluster) terminate(m *launch.Member) {
+	c.t.Helper()
+	err := m.End(syscall.SIGTERM)
+	switch {
+	case errors.Is(err, launch.ErrStillRan):
+		c.t.Fatalf("%s ignores SIGTERM", m)
+	case m.Cmd.ProcessState.Exited() && err != nil: // a signal that precedes the member's handler ends it too
+		c.roomAskedFor(m)
+	}
+}
+
+// fullDiskError matches the last line of a member that has stopped for lack of space.
+var fullDiskError = regexp.MustCompile(
+	`/[^ ]+: no space left on device.*make at least ([0-9.]+ [kMG]B) free on that disk.*\n$`)
+
+// roomAskedFor returns the free space for which a member has asked when it exited.
+func (c *volumeCluster) roomAskedFor(m *launch.Member) int64 {
+	c.t.Helper()
+	found := fullDiskError.FindStringSubmatch(m.LogTail())
+	if found == nil || m.Cmd.ProcessState.ExitCode() != 1 {
+		c.t.Fatalf("%s has ended with %v, and does not say which file lacks how much space", m, m.Cmd.ProcessState)
+	}
+	bytes, err := humanize.ParseBytes(found[1])
+	c.must(err)
+	return int64(bytes)
+}
+
+// startWithRoomAskedFor starts a member, which must answer or exit. After an exit, it must answer with the room for which
+// it has asked.
+func (c *volumeCluster) startWithRoomAskedFor(i int) {
+	c.t.Helper()
+	m := c.Members[i]
+	c.must(m.Start())
+	err := m.Ready(within(c.t), clientv3.WithSerializable())
+	if err == nil {
+		c.t.Logf("%s serves with %d bytes free", m, c.free(i))
+		c.leave(i, c.room[i]) // it may still lack the room for entries of the others
+		return
+	}
+	if m.Running() {
+		c.t.Fatalf("the start hangs: %v", err)
+	}
+	asked := c.roomAskedFor(m)
+	c.t.Logf("%s has %d bytes free, and asks for %d", m, c.free(i), asked)
+	c.leave(i, asked)
+	c.must(m.Start())
+	c.must(m.Ready(within(c.t), clientv3.WithSerializable()))
+}
