@@ -7,6 +7,7 @@ import (
 
 	"holdfast/internal/cluster/integrity"
 	"holdfast/internal/lib/shell"
+	"holdfast/internal/state/machine"
 )
 
 // If another program has taken the reserve, a write that cannot be given up may fail. The member then stops, and its
@@ -30,8 +31,14 @@ func (m *Member) explainFullDisk(err error) error {
 	return fmt.Errorf("%w; nothing is lost: make %s free on that disk, and start the member again", err, room)
 }
 
-// roomToRun returns the free disk space with which the member starts and applies its log.
-func (m *Member) roomToRun() uint64 { return m.minFree }
+// roomToRun returns the free disk space with which the member starts and applies its log, which may delete all keys.
+// It is too low for keys that an older release has written and this one has not counted yet.
+func (m *Member) roomToRun() uint64 { return m.minFree + uint64(m.deletionBytes.Load()) }
+
+// noteDeletionBytes follows each batch. A command that fails is taken back, so only complete ones count.
+func (m *Member) noteDeletionBytes(*machine.Pending) {
+	m.deletionBytes.Store(m.node.Replica.Machine().DeletionBytes())
+}
 
 // adviser is the node's Observer. It adds the advice for a full disk to that of the guard.
 type adviser struct {

@@ -162,7 +162,8 @@ type Member struct {
 	minFree uint64 // disk space that must stay free, in bytes
 	spool   int64  // how many bytes may wait for the archive
 
-	diskBytes uint64 // see DiskBytes
+	diskBytes     uint64       // see DiskBytes
+	deletionBytes atomic.Int64 // see roomToRun
 
 	postponed atomic.Int64 // when a postponed merge was last logged, in Unix seconds
 
@@ -289,6 +290,7 @@ func (m *Member) open() error {
 			Keep:  func(proof string) error { return stores.Locked(func() error { return dir.SetDivergence(proof) }) },
 		},
 	})
+	onApplied := []func(*machine.Pending){m.times.OnApplied, m.recent.OnApplied, m.noteDeletionBytes}
 	m.node = node.New(node.Config{
 		Settings:        *c,
 		Identity:        id,
@@ -308,7 +310,7 @@ func (m *Member) open() error {
 		Sweeping:        m.o.Sweeping,
 		Stores:          stores,
 		Observer:        adviser{m.guard, m},
-		OnApplied:       append([]func(*machine.Pending){m.times.OnApplied, m.recent.OnApplied}, m.o.OnApplied...),
+		OnApplied:       append(onApplied, m.o.OnApplied...),
 		Events:          m.o.Events,
 		BeforeApply:     m.o.BeforeApply,
 		Writers:         m.debt.writers,
@@ -361,6 +363,11 @@ func (m *Member) openData() (err error) {
 	if err := machine.CheckVersion(applied.MachineVersion); err != nil {
 		return err // before the log is opened, which may write to it
 	}
+	deletionBytes, err := machine.StoredDeletionBytes(m.db, &applied)
+	if err != nil {
+		return withAdvice(err)
+	}
+	m.deletionBytes.Store(deletionBytes)
 	// A store from a snapshot has a mark until the log has been reset to match
 	// it. wal.Open completes that after a crash.
 	adopted, err := m.db.Adopted()
