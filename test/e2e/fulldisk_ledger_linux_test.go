@@ -17,8 +17,8 @@ import (
 	"holdfast/internal/testkit/ledger"
 )
 
-// keyLedger fills the disks of a volumeCluster with groups of keys, removes them, and knows what must exist. It writes no
-// key twice.
+// keyLedger fills the disks of a volumeCluster with groups of keys, removes them, and knows what must exist. It writes
+// no key twice.
 type keyLedger struct {
 	*volumeCluster
 	groups               []*keyGroup
@@ -46,8 +46,8 @@ const (
 	fullAfter = 3 * time.Second
 )
 
-// newKeyLedger draws the sizes of keys and values, the number of groups, and which of them have a lease. Most draws have
-// long keys and short values, because their deletion takes the most space.
+// newKeyLedger draws the sizes of keys and values, the number of groups, and which of them have a lease. Most draws
+// have long keys and short values, because their deletion takes the most space.
 func newKeyLedger(c *volumeCluster) *keyLedger {
 	between := func(low, high float64) int { return int(low * math.Pow(high/low, c.random.Float64())) }
 	l := &keyLedger{volumeCluster: c, keyBytes: between(200, 4000), valueBytes: between(1, 200)}
@@ -101,7 +101,8 @@ func (l *keyLedger) randomBytes(most int) string {
 	return string(b)
 }
 
-// write puts new keys into a random group, and records the outcome. It reports whether they were refused for lack of space.
+// write puts new keys into a random group, and records the outcome. It reports whether they were refused for lack of
+// space.
 func (l *keyLedger) write(keys int) (refused bool) {
 	l.until("write", func(ctx context.Context) error {
 		g := l.groups[l.random.IntN(len(l.groups))]
@@ -131,8 +132,8 @@ func (l *keyLedger) write(keys int) (refused bool) {
 	return refused
 }
 
-// fill writes until the refusals last, with a kill on the way. It then writes single keys, which the allowance for small
-// writes may accept.
+// fill writes until the refusals last, with a kill on the way. It then writes single keys, which the allowance for
+// small writes may accept.
 func (l *keyLedger) fill() {
 	perRequest := min(max(200_000/(l.keyBytes+l.valueBytes), 2), 128)
 	killAt := l.random.IntN(100)
@@ -174,8 +175,8 @@ func (l *keyLedger) deleteAllOnce() {
 	}
 }
 
-// beginRemoval lets all groups end at once: by one request, or each by a deletion, a revocation or the expiry of its lease.
-// It does not wait for answers.
+// beginRemoval lets all groups end at once: by one request, or each by a deletion, a revocation or the expiry of its
+// lease. It does not wait for answers.
 func (l *keyLedger) beginRemoval() {
 	send := func(request func(context.Context) error) {
 		l.removals.Go(func() {

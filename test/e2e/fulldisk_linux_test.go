@@ -218,8 +218,8 @@ func (c *volumeCluster) takenByStores() (taken []int64) {
 	return taken
 }
 
-// compactUntilFreed compacts the history of a store without keys. The alarm must end, and each file system must get back
-// most of what the full store has taken.
+// compactUntilFreed compacts the history of a store without keys. The alarm must end, and each file system must get
+// back most of what the full store has taken.
 func (c *volumeCluster) compactUntilFreed(filled []int64) {
 	c.t.Helper()
 	c.until("compact", func(ctx context.Context) error {
@@ -276,8 +276,8 @@ func (c *volumeCluster) roomAskedFor(m *launch.Member) int64 {
 	return int64(bytes)
 }
 
-// startWithRoomAskedFor starts a member, which must answer or exit. After an exit, it must answer with the room for which
-// it has asked.
+// startWithRoomAskedFor starts a member, which must answer or exit. After an exit, it must answer with the room for
+// which it has asked.
 func (c *volumeCluster) startWithRoomAskedFor(i int) {
 	c.t.Helper()
 	m := c.Members[i]
