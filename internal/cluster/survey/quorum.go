@@ -61,11 +61,11 @@ func (s *Status) quorumIn(answers []Answer) quorum.Verdict {
 
 // keepsQuorum reports whether this member, which may be left over from an earlier cluster, still has a majority (V5).
 // The members of the later cluster must not count for it, although nothing may tell the two histories apart. So only
-// those count that it lists, and a restored one only if it has met that directory or was restored too.
+// those count that it lists, and if only one of the two was restored, only those that it has met.
 func (s *Status) keepsQuorum(answers []Answer) bool {
 	return s.quorumIn(filter(answers, func(a Answer) bool {
-		restoredSince := a.Restored && !s.Restored && s.Met[a.Member] == 0
-		return s.member(a.Member) != nil && !restoredSince
+		beganApart := a.Restored != s.Restored && s.Met[a.Member] == 0
+		return s.member(a.Member) != nil && !beganApart
 	})).Majority
 }
 

@@ -35,7 +35,7 @@ func (m *model) mustHeal(w *world) bool {
 	for p := range m.places().all() {
 		all = append(all, &w.hosts[p])
 	}
-	if w.where(func(h *host) bool { return h.disowned }) != 0 { // checkStop has judged that
+	if w.where(func(h *host) bool { return h.disowned || h.phase == retired }) != 0 { // checkStop has judged that
 		return false
 	}
 	if w.where((*host).isEmpty) == everybody {
@@ -43,6 +43,10 @@ func (m *model) mustHeal(w *world) bool {
 	}
 	return slices.ContainsFunc(all, func(h *host) bool {
 		yields := func(o *host) bool {
+			disputes := func(other *host) bool { return sharesHistory(h, other) && other.knowsAnother(o) }
+			if h.has(o) && slices.ContainsFunc(all, disputes) {
+				return false
+			}
 			if m.EtcdFlags {
 				return !o.isEmpty() && sharesHistory(h, o)
 			}
@@ -53,7 +57,8 @@ func (m *model) mustHeal(w *world) bool {
 		}
 		prevails := !slices.ContainsFunc(all, func(o *host) bool { return !yields(o) })
 		intact := slices.DeleteFunc(slices.Clone(all), func(o *host) bool {
-			return o.replacedBy != 0 || o.refusal && o.isAlone()
+			// A member that has learned of its removal waits until its next start, even if the remover is gone.
+			return o.replacedBy != 0 || o.refusal && o.isAlone() || o.phase == waiting
 		})
 		return h.index != 0 && prevails && canElect(intact, h)
 	})

@@ -48,10 +48,10 @@ func (m *model) hearsLeader(h *host, reports [places]report) bool {
 	})
 }
 
-// cannotTell reports whether nothing shows that a peer has another history. That is a limit which the manual states: a
-// newcomer has met none of the directories from before its admission.
+// cannotTell reports whether nothing shows that a peer has another history. That is a limit which the manual states:
+// two members that have never met each other's ids cannot compare their directories.
 func cannotTell(h, peer *host) bool {
-	return peer.serial != founder && h.lineage == peer.lineage && !peer.knowsAnother(h) && !h.knowsAnother(peer)
+	return h.lineage == peer.lineage && !peer.knowsAnother(h) && !h.knowsAnother(peer)
 }
 
 func isForcing(h *host) bool { return !runs(h) && (h.force || h.plan.voters != 0 && !h.plan.begun) }
@@ -195,13 +195,15 @@ func (m *model) checkAdmission(leader, newcomer *host, next *log, n serial) {
 
 // checkReplication judges a leader that is about to make a follower's log and store like its own.
 func (m *model) checkReplication(leader, follower *host) {
-	overwrites := follower.named != 0 && follower.history != leader.history
+	cause := m.history(leader.history).cause
+	differs := follower.index != 0 && follower.history != leader.history
+	reusesID := cause == byRestore || cause == byBootstrap && m.EtcdFlags
 	switch {
-	case overwrites && m.EtcdFlags && m.history(leader.history).cause == byBootstrap:
-		// A limit of these flags, which the manual states: an emptied member and one that has never met it are a
-		// majority that may bootstrap.
+	case differs && reusesID && follower.restored == leader.restored:
+		// A limit that the manual states. etcd's flags and snapshots give a new directory the old id. With a member
+		// that has never met that id, it is a majority.
 		m.ends = true
-	case overwrites:
+	case differs && follower.named != 0:
 		m.fail("D1: a leader overwrites the writes of another history")
 	case follower.index != 0 && follower.restored != leader.restored:
 		m.fail("D1: a restored member and one that began empty share a log")
@@ -233,7 +235,11 @@ func (m *model) checkStop(w *world, h, peer *host, dataLost bool) {
 	own, other := historyOf(h), historyOf(peer)
 	var all []*host
 	for p := range w.running().all() {
-		all = append(all, &w.hosts[p])
+		seen := w.hosts[p]
+		if seen.index != 0 && seen.restored == peer.restored && cannotTell(peer, &seen) {
+			seen.history = peer.history
+		}
+		all = append(all, &seen)
 	}
 	hasQuorum := func(o *host) bool { return m.line(o.history) == m.line(other) && canElect(all, o) }
 	switch {
@@ -246,7 +252,7 @@ func (m *model) checkStop(w *world, h, peer *host, dataLost bool) {
 	case h.wasRestored && !slices.ContainsFunc(all, hasQuorum):
 		m.fail("V5: a peer without a quorum stops a restored member")
 	case h.wasRestored:
-	case dataLost && h.has(peer) && !h.knowsAnother(peer):
+	case h.has(peer) && peer.knowsAnother(h) && !h.knowsAnother(peer):
 		// A founder returns with its data to those that have bootstrapped again without it. They must stop (H1).
 	case !dataLost && cannotTell(h, peer):
 	case h.lineage != 0:

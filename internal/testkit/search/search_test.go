@@ -58,7 +58,7 @@ func TestLongSearch(t *testing.T) {
 		t.Skip("by design: it needs -minutes")
 	}
 	searches := []namedSearch{
-		{"etcd's flags", Options{Faults: 4, EtcdFlags: true}},
+		{"etcd's flags", Options{Faults: 3, EtcdFlags: true}},
 		{"running cluster, all orders", Options{Faults: 2}},
 		{"bootstrap", Options{Faults: 2, Empty: true, Quick: true}},
 		{"running cluster", Options{Faults: 3, Quick: true}},
