@@ -3,6 +3,7 @@ package access
 import (
 	"crypto"
 	"crypto/sha256"
+	"encoding/base64"
 	"errors"
 	"fmt"
 	"strings"
@@ -71,8 +72,9 @@ type jwtKeys struct {
 
 // verifiedToken is the content of a token whose signature was valid. It spares verifying the same token again.
 type verifiedToken struct {
-	id      auth.Identity
-	expires time.Time // zero if it never expires
+	id       auth.Identity
+	password string    // see passwordMark; empty in the tokens of etcd and of releases up to 0.6.0
+	expires  time.Time // zero if it never expires
 }
 
 // maxVerified limits how many verified tokens are remembered.
@@ -186,14 +188,25 @@ func parsePair[Private crypto.PrivateKey, Public crypto.PublicKey](k *jwtKeys, p
 // errVerifyOnly is returned by a member that has only the public key, and so cannot issue tokens.
 var errVerifyOnly = errors.New("this member can only verify tokens; give its --auth-token a priv-key, or get a token from their issuer")
 
-// sign returns a token with etcd's claims.
-func (k *jwtKeys) sign(user string, revision uint64, now time.Time) (string, error) {
+// passwordMark returns a text that differs for each password that a user is given. The auth revision does not tell them
+// apart after a restore, which sets it back. The mark is no help in guessing the password, because it hides the salt.
+func passwordMark(u *auth.User) string {
+	sum := sha256.Sum256(u.Hash)
+	return base64.RawURLEncoding.EncodeToString(sum[:12])
+}
+
+// markClaim is the claim with the passwordMark. etcd ignores it.
+const markClaim = "password_mark"
+
+// sign returns a token with etcd's claims and the mark of the user's password.
+func (k *jwtKeys) sign(user, mark string, revision uint64, now time.Time) (string, error) {
 	if k.private == nil {
 		return "", errVerifyOnly
 	}
 	token, err := jwt.NewWithClaims(k.method, jwt.MapClaims{
 		"username": user,
 		"revision": revision,
+		markClaim:  mark,
 		"exp":      now.Add(k.ttl).Unix(),
 	}).SignedString(k.private)
 	if err != nil {
@@ -202,9 +215,9 @@ func (k *jwtKeys) sign(user string, revision uint64, now time.Time) (string, err
 	return token, nil
 }
 
-// identity returns the user and auth revision in a JWT whose signature is valid and which has not expired. Verified
+// claims returns the claims of a JWT whose signature is valid and which has not expired. Verified
 // tokens are cached by their hash, so that a signature is not checked for every request.
-func (k *jwtKeys) identity(token string, now time.Time) (auth.Identity, bool) {
+func (k *jwtKeys) claims(token string, now time.Time) (verifiedToken, bool) {
 	sum := sha256.Sum256([]byte(token))
 	k.mu.RLock()
 	v, known := k.mu.verified[sum]
@@ -212,7 +225,7 @@ func (k *jwtKeys) identity(token string, now time.Time) (auth.Identity, bool) {
 	if !known {
 		var ok bool
 		if v, ok = k.verify(token, now); !ok {
-			return auth.Identity{}, false
+			return verifiedToken{}, false
 		}
 		k.mu.Lock()
 		if len(k.mu.verified) >= maxVerified {
@@ -222,9 +235,9 @@ func (k *jwtKeys) identity(token string, now time.Time) (auth.Identity, bool) {
 		k.mu.Unlock()
 	}
 	if !v.expires.IsZero() && !now.Before(v.expires) {
-		return auth.Identity{}, false
+		return verifiedToken{}, false
 	}
-	return v.id, true
+	return v, true
 }
 
 // verify checks a token's signature and times, and returns its user, auth revision and expiry.
@@ -240,6 +253,7 @@ func (k *jwtKeys) verify(token string, now time.Time) (v verifiedToken, ok bool)
 		return verifiedToken{}, false
 	}
 	v.id = auth.Identity{Name: name, Revision: uint64(revision)}
+	v.password, _ = claims[markClaim].(string)
 	if expires, err := claims.GetExpirationTime(); err == nil && expires != nil {
 		v.expires = expires.Time
 	}

@@ -39,14 +39,16 @@ func TestSigningMethods(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			token, err := tokens.jwt.sign("alice", 7, time.Now())
-			if id, known := tokens.jwt.identity(token, time.Now()); !known || id != (auth.Identity{Name: "alice", Revision: 7}) {
+			token, err := tokens.jwt.sign("alice", "mark", 7, time.Now())
+			claims, known := tokens.jwt.claims(token, time.Now())
+			id := claims.id
+			if !known || claims.password != "mark" || id != (auth.Identity{Name: "alice", Revision: 7}) {
 				t.Fatalf("the token identifies %v: %v", id, err)
 			}
-			if _, known := tokens.jwt.identity(token[:len(token)-8]+"AAAAAAAA", time.Now()); known {
+			if _, known := tokens.jwt.claims(token[:len(token)-8]+"AAAAAAAA", time.Now()); known {
 				t.Error("a token with a wrong signature counts")
 			}
-			if _, known := tokens.jwt.identity(token, time.Now().Add(time.Hour+time.Second)); known {
+			if _, known := tokens.jwt.claims(token, time.Now().Add(time.Hour+time.Second)); known {
 				t.Error("a token that has expired counts")
 			}
 			if method != "HS256" {
@@ -54,10 +56,10 @@ func TestSigningMethods(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				if id, known := verifier.jwt.identity(token, time.Now()); !known || id.Name != "alice" {
+				if id, known := verifier.jwt.claims(token, time.Now()); !known || id.id.Name != "alice" {
 					t.Errorf("a member with the public key alone finds %v", id)
 				}
-				if _, err := verifier.jwt.sign("alice", 1, time.Now()); !errors.Is(err, errVerifyOnly) {
+				if _, err := verifier.jwt.sign("alice", "mark", 1, time.Now()); !errors.Is(err, errVerifyOnly) {
 					t.Error(err)
 				}
 			}

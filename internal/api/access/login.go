@@ -1,6 +1,7 @@
 package access
 
 import (
+	"bytes"
 	"context"
 	"slices"
 
@@ -16,21 +17,32 @@ import (
 type Login struct {
 	User         string
 	authRevision uint64 // the auth revision at which the password was right
+	// undated is the user if etcd has set the password, at an unknown revision. The cluster later dates such a
+	// password, which must not pass for a new one.
+	undated *auth.User
+}
+
+// newLogin returns the login of a user whose password was right among users.
+func newLogin(name string, users *auth.Snapshot) Login {
+	l := Login{User: name, authRevision: users.Revision()}
+	if u := users.User(name); u != nil && u.Since == 0 {
+		l.undated = u
+	}
+	return l
 }
 
 // LogIn checks a password over a connection within the process. So it counts, and is audited, like every other login.
 // The error is a gRPC status.
-func LogIn(ctx context.Context, local grpc.ClientConnInterface, name, password string) (Login, error) {
+func (c *Control) LogIn(ctx context.Context, local grpc.ClientConnInterface, name, password string) (Login, error) {
 	users := pb.NewAuthClient(local)
-	// A password that changes after this revision ends the login.
-	at, err := users.AuthStatus(ctx, &pb.AuthStatusRequest{})
-	if err != nil {
+	if _, err := users.AuthStatus(ctx, &pb.AuthStatusRequest{}); err != nil { // it brings this member up to date
 		return Login{}, err
 	}
+	login := newLogin(name, c.node.Auth().Snapshot()) // a password that changes from here on ends the login
 	if _, err := users.Authenticate(ctx, &pb.AuthenticateRequest{Name: name, Password: password}); err != nil {
 		return Login{}, err
 	}
-	return Login{name, at.AuthRevision}, nil
+	return login, nil
 }
 
 // loginKey is the key of a Login in the context of a call.
@@ -42,9 +54,11 @@ func (l Login) Context(ctx context.Context) context.Context {
 }
 
 // valid reports whether the user still has the password that was verified.
-func (l Login) valid(users *auth.Snapshot) bool {
-	u := users.User(l.User)
-	return u != nil && u.Since <= l.authRevision
+func (l Login) valid(users *auth.Snapshot) bool { return l.fits(users.User(l.User)) }
+
+// fits is valid for the user's record, which is nil after a deletion.
+func (l Login) fits(u *auth.User) bool {
+	return u != nil && (u.Since <= l.authRevision || l.undated != nil && bytes.Equal(u.Hash, l.undated.Hash))
 }
 
 // among returns the login's user as a caller, unless the user was deleted or has another password.

@@ -207,7 +207,7 @@ func (p *Permit) identify(users *auth.Snapshot) (auth.Identity, error) {
 func (p *Permit) bind(who Caller) {
 	p.mu.known = p.mu.known || who.Users.Enabled()
 	if who.password && p.login.Load() == nil {
-		p.login.Store(&Login{who.ID.Name, who.Users.Revision()})
+		p.login.Store(new(newLogin(who.ID.Name, who.Users)))
 	}
 }
 

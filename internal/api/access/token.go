@@ -39,12 +39,21 @@ func tokenID(token string) command.TokenID {
 func (c *Control) tokenIdentity(token string, users *auth.Snapshot) (auth.Identity, bool) {
 	switch {
 	case c.o.Tokens.jwt != nil:
-		claimed, valid := c.o.Tokens.jwt.identity(token, time.Now())
-		return users.Refresh(claimed), valid
+		return c.jwtIdentity(token, users)
 	case c.o.Tokens.simple:
 		return c.simpleIdentity(tokenID(token), users)
 	}
 	return auth.Identity{}, false
+}
+
+// jwtIdentity is tokenIdentity for a JSON web token.
+func (c *Control) jwtIdentity(token string, users *auth.Snapshot) (auth.Identity, bool) {
+	claims, valid := c.o.Tokens.jwt.claims(token, time.Now())
+	// A token that is older than the password is left to the permission check, which has etcd's error for it.
+	if u := users.User(claims.id.Name); u != nil && claims.id.Revision >= u.Since && claims.password != "" {
+		valid = valid && claims.password == passwordMark(u)
+	}
+	return users.Refresh(claims.id), valid
 }
 
 // simpleIdentity is tokenIdentity for the ID of a simple token.
@@ -108,13 +117,13 @@ func (c *Control) issueToken(ctx context.Context, name string, users *auth.Snaps
 	tokens := &c.o.Tokens
 	switch {
 	case tokens.jwt != nil:
-		token, err := tokens.jwt.sign(name, users.Revision(), time.Now())
-		if err != nil {
-			return "", err
-		}
 		u := c.node.Auth().Snapshot().User(name)
 		if u == nil || u.Since > users.Revision() { // deleted, or its password has changed
 			return "", auth.ErrOldRevision
+		}
+		token, err := tokens.jwt.sign(name, passwordMark(u), users.Revision(), time.Now())
+		if err != nil {
+			return "", err
 		}
 		c.auditLogin(ctx, "Authenticate", name)
 		return token, nil

@@ -265,7 +265,7 @@ func (c *Console) checkPassword(ctx context.Context, name, password string) (*se
 	s := c.config.Server
 	outage, err := s.Access.LoginWithoutQuorum(ctx, s.Local(), name, password)
 	if status.Code(err) == codes.FailedPrecondition {
-		login, failed := access.LogIn(ctx, s.Local(), name, password)
+		login, failed := s.Access.LogIn(ctx, s.Local(), name, password)
 		if failed == nil || errors.Is(failed, rpctypes.ErrGRPCAuthFailed) {
 			return &session{login: &login}, failed
 		}

@@ -35,9 +35,7 @@ func (g *Gateway) writeLarge(
 	closeBody := sync.OnceValue(a.body.Close)
 	defer closeBody()
 	defer w.discard()
-	if err := w.collect(ctx, g.config.ReserveChunk, a.size); err != nil {
-		return err
-	}
+	w.collect(ctx, g.config.ReserveChunk, a.size)
 	w.Header().Set("Content-Type", out.ContentType(a.Message))
 	_, _ = io.WriteString(w, before) // later writes fail too
 	err := transcode(w, a.body, a.ProtoReflect().Descriptor(), a.size, out.Marshal)

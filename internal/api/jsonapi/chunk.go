@@ -15,10 +15,10 @@ const (
 	maxGrowth = 8
 )
 
-// ReserveFunc waits until there is memory for a message of up to most bytes. When the message is built, the caller
-// passes its size to keep, which frees the rest. It calls release when the message is written. A client that does not
-// read in time loses its connection. The error is a gRPC status.
-type ReserveFunc func(ctx context.Context, most int) (keep func(bytes int) (release func()), err error)
+// ReserveFunc reserves memory for a message of up to most bytes. keep is nil if there is none. When the message is
+// built, the caller passes its size to keep, which frees the rest. It calls release when the message is written. A
+// client that does not read in time loses its connection.
+type ReserveFunc func(ctx context.Context, most int) (keep func(bytes int) (release func()))
 
 // chunkWriter writes one large message. It collects the message and writes it at once if the protocol has chunks, and
 // the message is small enough. Otherwise it passes on each write.
@@ -35,15 +35,14 @@ func newChunkWriter(w http.ResponseWriter, r *http.Request) *chunkWriter {
 	return &chunkWriter{ResponseWriter: w, chunked: r.ProtoMajor == 1 && r.ProtoMinor >= 1 && !webSocket}
 }
 
-// collect begins to collect a message that has size bytes in protobuf encoding, unless that would be of no use.
-func (c *chunkWriter) collect(ctx context.Context, reserve ReserveFunc, size int) (err error) {
+// collect begins to collect a message that has size bytes in protobuf encoding, if that is of use and there is memory.
+func (c *chunkWriter) collect(ctx context.Context, reserve ReserveFunc, size int) {
 	if !c.chunked || size > MaxChunkBytes { // as JSON it is larger still
-		return nil
+		return
 	}
-	if c.keep, err = reserve(ctx, min(maxGrowth*size, MaxChunkBytes)); err == nil {
+	if c.keep = reserve(ctx, min(maxGrowth*size, MaxChunkBytes)); c.keep != nil {
 		c.message = make([]byte, 0, min(size+size/2, MaxChunkBytes)) // base64 makes four bytes of three
 	}
-	return err
 }
 
 // collects reports whether the message is being collected, so that the client has got none of it.

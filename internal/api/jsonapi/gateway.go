@@ -18,8 +18,8 @@
 //	    while they arrive and when they are decoded. The number of open WebSockets is limited.
 //	G4  A large answer counts against the server's limits for answers until it is written. One that
 //	    fails midway is never completed.
-//	G5  Over HTTP/1.1, a message of up to MaxChunkBytes is one chunk. Any other large message
-//	    becomes JSON piece by piece, while its client reads.
+//	G5  Over HTTP/1.1, a message of up to MaxChunkBytes is one chunk, unless unread messages take the
+//	    memory for that. Any other large message becomes JSON piece by piece, while its client reads.
 //
 // Use:
 //

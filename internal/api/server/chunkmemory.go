@@ -2,59 +2,63 @@ package server
 
 import (
 	"context"
-	"sync/atomic"
+	"time"
 
+	"go.uber.org/zap"
 	"golang.org/x/sync/semaphore"
 
-	"holdfast/internal/api/rpcerror"
+	"holdfast/internal/lib/listener"
 )
 
 // chunkMemory limits the memory in which the JSON gateway collects large messages, to write each at once.
 //
 // These messages are charged to the budget of answers, but they cannot wait for it: the answer from which a message is
-// made may hold a part of the budget, and nobody may wait for the budget while holding a part of it. So they wait here,
-// for a limit of the same size. A holder of this memory waits only for its client, so there is no deadlock.
+// made may hold a part of the budget, and nobody may wait for the budget while holding a part of it. So they have a
+// limit of the same size here. It has two halves, so that a few unread lists leave room for ordinary messages.
 type chunkMemory struct {
-	size    int64
-	free    *semaphore.Weighted
-	waiters atomic.Int64
+	half         int64
+	small, large *semaphore.Weighted
 }
 
-// minChunkMemory has room for two of the largest messages, so that one slow client cannot take all of it.
-const minChunkMemory = 32 << 20
+const (
+	// largeChunk is the reservation from which on a message is large. The gateway reserves eight times the size of a
+	// message in protobuf encoding, and at most this.
+	largeChunk = 16 << 20
+	// chunkWait is how long a message waits for memory. That covers a burst of clients that read. After it the message
+	// is sent in pieces, which most clients can read too. So clients that do not read delay the others only a little.
+	chunkWait = 2 * time.Second
+)
 
 func newChunkMemory(budget int64) *chunkMemory {
-	size := max(budget, minChunkMemory)
-	return &chunkMemory{size: size, free: semaphore.NewWeighted(size)}
-}
-
-// acquire waits until n bytes are free, and takes them. The error is that of ctx.
-func (m *chunkMemory) acquire(ctx context.Context, n int64) error {
-	if m.free.TryAcquire(n) {
-		return nil
-	}
-	m.waiters.Add(1)
-	defer m.waiters.Add(-1)
-	return m.free.Acquire(ctx, n)
+	half := max(budget/2, largeChunk)
+	return &chunkMemory{half, semaphore.NewWeighted(half), semaphore.NewWeighted(half)}
 }
 
 // ReserveChunk is the jsonapi.ReserveFunc of the server.
-func (s *Server) ReserveChunk(ctx context.Context, most int) (keep func(bytes int) (release func()), err error) {
-	all, memory := &s.large, s.large.chunks
-	reserved := min(int64(most), memory.size)
-	if err := memory.acquire(ctx, reserved); err != nil {
-		return nil, rpcerror.Status(err)
+func (s *Server) ReserveChunk(ctx context.Context, most int) (keep func(bytes int) (release func())) {
+	reserved, memory := int64(most), s.large.chunks.small
+	if most >= largeChunk {
+		memory = s.large.chunks.large
+	}
+	soon, cancel := context.WithTimeout(ctx, chunkWait)
+	defer cancel()
+	if memory.Acquire(soon, reserved) != nil {
+		if ctx.Err() == nil {
+			s.log.Warn("sending a JSON message in several chunks, which some clients cannot read: other messages "+
+				"take all memory for that; raise answer-budget-bytes",
+				zap.String("remote", listener.RemoteAddress(ctx)))
+		}
+		return nil
 	}
 	return func(bytes int) func() {
 		kept := min(int64(bytes), reserved)
-		memory.free.Release(reserved - kept)
+		memory.Release(reserved - kept)
 		uncharge := s.node.KV().Charge(int64(bytes))
-		wanted := func() bool { return memory.waiters.Load() > 0 || all.budgetWanted() }
-		markRead := all.startDeadline(ctx, all.readTime(bytes), wanted)
+		markRead := s.large.startReadDeadline(ctx, s.large.readTime(bytes))
 		return func() {
 			markRead()
 			uncharge()
-			memory.free.Release(kept)
+			memory.Release(kept)
 		}
-	}, nil
+	}
 }

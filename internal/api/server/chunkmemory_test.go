@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"bytes"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -115,7 +116,9 @@ func TestJSONMessageIsOneChunk(t *testing.T) {
 // awaitChunksFree waits until no message holds a part of the chunk memory or of the budget.
 func awaitChunksFree(t *testing.T, s *Server) {
 	t.Helper()
-	if err := s.large.chunks.free.Acquire(timeout(t), s.large.chunks.size); err != nil {
+	chunks := s.large.chunks
+	err := errors.Join(chunks.small.Acquire(timeout(t), chunks.half), chunks.large.Acquire(timeout(t), chunks.half))
+	if err != nil {
 		t.Fatalf("the memory of a chunk is never released: %v", err)
 	}
 	total, _ := s.node.KV().AnswerBudget()
@@ -124,23 +127,31 @@ func awaitChunksFree(t *testing.T, s *Server) {
 	}
 }
 
-// Messages that clients leave unread take no more than the memory for chunks. The next message waits until one of those
-// clients has lost its connection, and is one chunk too.
+// An unread message holds its part of the memory for chunks, and its client keeps the connection. Meanwhile another
+// large message comes in pieces, and an ordinary one as one chunk.
 func TestUnreadJSONMessages(t *testing.T) {
 	f := newAppliedNode(t)
-	f.machine = openMachineWith(t, mvcc.Options{Budgets: mvcc.NewBudgets(minChunkMemory)})
-	s, address := serveJSON(t, f, Options{ReadTime: 2 * time.Second})
+	f.machine = openMachineWith(t, mvcc.Options{Budgets: mvcc.NewBudgets(2 * largeChunk)})
+	s, address := serveJSON(t, f, Options{})
 	putZeros(t, f, "k", 11<<20)
-	var unread []func() ([]byte, error)
-	for range 3 {
-		unread = append(unread, postForChunks(t, address, "/v3/kv/range", `{"key":"aw=="}`))
+	putZeros(t, f, "l", 300_000)
+	unread := postForChunks(t, address, "/v3/kv/range", `{"key":"aw=="}`)
+	var message []byte
+	chunks := 0
+	for next := postForChunks(t, address, "/v3/kv/range", `{"key":"aw=="}`); ; chunks++ {
+		chunk, err := next()
+		if message = append(message, chunk...); err != nil || len(chunk) == 0 {
+			break
+		}
 	}
-	if chunk, err := unread[2](); err != nil || !json.Valid(chunk) {
-		t.Errorf("the message that has waited has %d bytes, %v", len(chunk), err)
+	if chunks < 2 || !json.Valid(message) {
+		t.Errorf("the second large message has %d bytes in %d chunks", len(message), chunks)
 	}
-	_, first := unread[0]()
-	if _, second := unread[1](); first == nil && second == nil {
-		t.Error("three messages were held in the memory for two")
+	if chunk, err := postForChunks(t, address, "/v3/kv/range", `{"key":"bA=="}`)(); !json.Valid(chunk) {
+		t.Errorf("the first chunk of an ordinary message has %d bytes, %v", len(chunk), err)
+	}
+	if chunk, err := unread(); !json.Valid(chunk) {
+		t.Errorf("the message that is read late has %d bytes, %v", len(chunk), err)
 	}
 	awaitChunksFree(t, s)
 }

@@ -91,7 +91,15 @@ func (s *Server) openEventStream(
 	if stream.stay > 0 {
 		time.AfterFunc(admittedStay, func() { s.monitor.moveIfDue(stream) })
 	}
-	context.AfterFunc(ctx, func() { stream.finish(permit.Explain(rpcerror.Status(ctx.Err()))) })
+	context.AfterFunc(ctx, func() {
+		err := permit.Explain(rpcerror.Status(ctx.Err()))
+		if stream.watches != nil && rpcerror.IsDenial(err) && !stream.finished.Load() {
+			call.Ready() // Flush sends the last notifications and ends the stream, unless the client does not read
+			time.AfterFunc(lastProgressWait, func() { stream.finish(err) })
+			return
+		}
+		stream.finish(err)
+	})
 	return handler
 }
 
@@ -116,6 +124,11 @@ func (a *eventStream) send(head []byte, parts ...[]byte) {
 		a.finish(err)
 		return
 	}
+	a.sendUnchecked(head, parts...)
+}
+
+// sendUnchecked is send for a handler that has checked the permit itself.
+func (a *eventStream) sendUnchecked(head []byte, parts ...[]byte) {
 	n := len(head)
 	for _, p := range parts {
 		n += len(p)

@@ -43,19 +43,6 @@ func (all *largeAnswers) readTime(size int) time.Duration {
 // stream is tried first. The connection is closed if that is not possible, as with grpc-go and HTTP/1, or if the
 // response is stuck in a write to the socket.
 func (all *largeAnswers) startReadDeadline(ctx context.Context, minTime time.Duration) (markRead func()) {
-	return all.startDeadline(ctx, minTime, all.budgetWanted)
-}
-
-// budgetWanted reports whether a reader waits for the budget.
-func (all *largeAnswers) budgetWanted() bool {
-	_, wanted := all.s.node.KV().AnswerBudget()
-	return wanted
-}
-
-// startDeadline is startReadDeadline for any memory. wanted reports whether others wait for it.
-func (all *largeAnswers) startDeadline(
-	ctx context.Context, minTime time.Duration, wanted func() bool,
-) (markRead func()) {
 	var (
 		mu          sync.Mutex
 		timer       *time.Timer
@@ -69,7 +56,7 @@ func (all *largeAnswers) startDeadline(
 			defer mu.Unlock()
 			return !done
 		}
-		if !wanted() && time.Since(began) < all.s.o.Settings.ViewMaxAge {
+		if _, othersWait := all.s.node.KV().AnswerBudget(); !othersWait && time.Since(began) < all.s.o.Settings.ViewMaxAge {
 			timer.Reset(all.s.o.ReadTime / 10)
 			mu.Unlock()
 			return false

@@ -6,8 +6,10 @@ import (
 	"testing"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/authpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"holdfast/internal/api/access"
 	"holdfast/internal/state/command"
 )
 
@@ -53,4 +55,25 @@ func TestStreamWithNewToken(t *testing.T) {
 			t.Errorf("with the token %q: %v", token, err)
 		}
 	}
+}
+
+// A restore sets the auth revision back. A new password still ends a JSON web token from before the restore.
+func TestJSONWebTokenFromLaterRevision(t *testing.T) {
+	key := func(string) ([]byte, error) { return []byte("secret"), nil }
+	tokens, err := access.ParseTokens("jwt,sign-method=HS256,priv-key=secret", time.Minute, key)
+	if err != nil {
+		t.Fatal(err)
+	}
+	read := permission(authpb.Permission_READ, "a", "")
+	lost, restored := newWorld(t, Options{Tokens: tokens}, read), newWorld(t, Options{Tokens: tokens}, read)
+	for _, role := range []string{"x", "y", "z"} {
+		_, err = lost.auth.RoleAdd(lost.as("root"), &pb.AuthRoleAddRequest{Name: role})
+		lost.allowed("a later change", err)
+	}
+	lost.login("alice", "alice")
+	change := &pb.AuthUserChangePasswordRequest{Name: "alice", Password: "new"}
+	_, err = restored.auth.UserChangePassword(restored.as("root"), change)
+	restored.allowed("a new password", err)
+	_, err = restored.kv.Range(lost.as("alice"), &pb.RangeRequest{Key: []byte("a")})
+	restored.denied("the token of the old password", err, "invalid auth token")
 }

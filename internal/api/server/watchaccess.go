@@ -3,11 +3,13 @@ package server
 import (
 	"iter"
 	"slices"
+	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protowire"
 
+	"holdfast/internal/cluster/watch"
 	"holdfast/internal/lib/invariant"
 	"holdfast/internal/state/command"
 )
@@ -18,17 +20,24 @@ import (
 var errWatchAccess = status.Error(codes.Unavailable,
 	"etcdserver: the user or the permissions of this watch stream have changed; log in and watch again")
 
-// maySend reports whether the caller may read all of events, which are encoded as in watch.Response. If not, it ends
-// the stream. The events are decoded only if the caller has lost a right to read since the stream began.
+// lastProgressWait is how long a watch stream whose permit is lost waits for its client to make room for the last
+// notifications. With the interval of the permits' checks, it stays below the promised second.
+const lastProgressWait = 500 * time.Millisecond
+
+// maySend reports whether the caller may read all of events, which are encoded as in watch.Response. If not, the permit
+// is lost. The events are decoded only if the caller has lost a right to read since the stream began.
 func (w *watchCall) maySend(events [][]byte) bool {
-	if w.permit.Intact() {
-		return true
+	return w.permit.Intact() || w.permit.CheckKeys(eventKeys(slices.Concat(events...))) == nil
+}
+
+// endForAccess ends the stream because of a denial. It first tells the client where its watchers can resume, which
+// discloses only revisions. unsent are the responses that were taken and are withheld. Only Flush may call it.
+func (w *watchCall) endForAccess(denial error, unsent []watch.Response) {
+	progress := w.stream.LastProgress(unsent)
+	for i := range progress {
+		w.sender.send(&progress[i])
 	}
-	err := w.permit.CheckKeys(eventKeys(slices.Concat(events...)))
-	if err != nil {
-		w.finish(err)
-	}
-	return err == nil
+	w.finish(denial)
 }
 
 // The fields on the way from a WatchResponse to the key of an event.

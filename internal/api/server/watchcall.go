@@ -57,7 +57,7 @@ func (s *Server) openWatch(a *eventStream) (grpcserver.StreamHandler, error) {
 	a.permit.JudgeByKey()
 	a.resumes.Store(true)
 	stream.Notify(a.call.Ready)
-	w := &watchCall{eventStream: a, stream: stream, sender: watchSender{s: s, sendMessage: a.send}}
+	w := &watchCall{eventStream: a, stream: stream, sender: watchSender{s: s, sendMessage: a.sendUnchecked}}
 	interval := s.progressInterval(client)
 	// The timer must not fire before w.progress is set, so Reset starts it.
 	w.progress = time.AfterFunc(math.MaxInt64, func() {
@@ -138,12 +138,15 @@ func (w *watchCall) Flush() {
 	}
 	list := responses.Get().(*[]watch.Response)
 	*list = w.stream.Take((*list)[:0])
-	for i := range *list {
-		if r := &(*list)[i]; r.Pieces != nil {
-			w.huge = *r
-		} else if w.maySend(r.Events) {
-			w.sender.send(r)
-		}
+	unsent := *list
+	for len(unsent) > 0 && unsent[0].Pieces == nil && w.maySend(unsent[0].Events) {
+		w.sender.send(&unsent[0])
+		unsent = unsent[1:]
+	}
+	if err := w.permit.Check(); err != nil {
+		w.endForAccess(err, unsent)
+	} else if len(unsent) > 0 {
+		w.huge = unsent[0] // a response with Pieces is the last of its Take
 	}
 	watch.ClearResponses(*list)
 	responses.Put(list)
@@ -171,6 +174,7 @@ func (w *watchCall) sendPiece() {
 		return
 	}
 	if !w.maySend([][]byte{data}) {
+		w.finish(w.permit.Check()) // without notifications, which a client would take for the rest of this response
 		return
 	}
 	if w.left == 0 {

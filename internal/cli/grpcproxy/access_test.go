@@ -56,27 +56,44 @@ func watchesResume(t *testing.T, member, endpoint string) {
 		do(root.RoleGrantPermission(ctx, "alice", key, "", clientv3.PermissionType(clientv3.PermRead)))
 		watches[key] = alice.Watch(ctx, key)
 	}
+	next := func(key string) clientv3.WatchResponse {
+		for r := range watches[key] {
+			if !r.IsProgressNotify() {
+				return r
+			}
+		}
+		return clientv3.WatchResponse{}
+	}
+	// compact removes the revisions at which the watchers would resume.
+	compact := func() {
+		t.Helper()
+		do(root.Put(ctx, "other", ""))
+		do(root.Compact(ctx, must[*clientv3.PutResponse](t)(root.Put(ctx, "other", "")).Header.Revision))
+	}
 	delivers := func(value string) {
 		t.Helper()
 		do(root.Put(ctx, "kept", value))
-		if r := <-watches["kept"]; len(r.Events) != 1 || string(r.Events[0].Kv.Value) != value {
+		if r := next("kept"); len(r.Events) != 1 || string(r.Events[0].Kv.Value) != value {
 			t.Fatalf("%s: the permitted watch gets %v, %v", value, r.Events, r.Err())
 		}
 	}
 	ends := func(key string, reason error) {
 		t.Helper()
-		if r := <-watches[key]; r.Err() == nil || !strings.Contains(r.Err().Error(), reason.Error()) {
+		if r := next(key); r.Err() == nil || !strings.Contains(r.Err().Error(), reason.Error()) {
 			t.Fatalf("the watch of %q gets %v, %v, want %v", key, r.Events, r.Err(), reason)
 		}
 	}
 
+	compact()
 	do(root.AuthEnable(ctx))
 	root = as(member, "root")
 	delivers("after authentication is enabled")
+	compact()
 	do(root.UserChangePassword(ctx, "alice", "p"))
 	delivers("after the password is set again")
 	do(root.RoleRevokePermission(ctx, "alice", "lost", ""))
 	delivers("after a revocation")
+	compact()
 	do(root.Put(ctx, "lost", "secret"))
 	ends("lost", rpctypes.ErrPermissionDenied)
 	delivers("after the other watch has ended")

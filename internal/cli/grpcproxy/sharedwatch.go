@@ -40,6 +40,8 @@ type watcher struct {
 	progress bool  // the client wants progress notifications
 	fragment bool
 	shared   *sharedWatch
+
+	unsentProgress *pb.ResponseHeader // of a notification since its last events; the stream's lock guards it
 }
 
 // shareKey returns a name that is equal for watchers with the same keys, options and credentials. Only they may share a

@@ -3,6 +3,7 @@ package grpcproxy
 import (
 	"cmp"
 	"context"
+	"maps"
 	"math"
 	"slices"
 	"strings"
@@ -71,11 +72,11 @@ func (w *watchStream) send(r *pb.WatchResponse) {
 	wakeup.Signal(w.ready)
 }
 
-// next removes the first response from the queue. It returns nil if there is none.
+// next removes the first response from the queue. It returns nil if there is none, with the stream's failure.
 func (w *watchStream) next() (*pb.WatchResponse, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.failure != nil || len(w.queue) == 0 {
+	if len(w.queue) == 0 {
 		return nil, w.failure
 	}
 	r := w.queue[0]
@@ -209,11 +210,22 @@ func (w *watchStream) canceled(to *watcher, h *pb.ResponseHeader, r *clientv3.Wa
 	case !created:
 		m.WatchId, m.Created = noWatcher, true
 	case isDenial(m.CancelReason):
-		w.failure = cmp.Or(w.failure, errResumeDenied)
-		wakeup.Signal(w.ready)
+		w.failForAccess(to)
 		return
 	}
 	w.send(m)
+}
+
+// failForAccess ends the stream after the cluster has denied one of its watchers. It first passes on the notifications
+// with which the member has ended its stream, so that quiet watchers can resume beyond a compaction. mu is held.
+func (w *watchStream) failForAccess(denied *watcher) {
+	for _, to := range append(slices.Collect(maps.Values(w.watchers)), denied) {
+		if to.unsentProgress != nil {
+			w.send(&pb.WatchResponse{Header: to.unsentProgress, WatchId: to.id})
+		}
+	}
+	w.failure = cmp.Or(w.failure, errResumeDenied)
+	wakeup.Signal(w.ready)
 }
 
 // errResumeDenied makes a client open its stream again, and resume the watchers that are still permitted.
@@ -232,7 +244,7 @@ func isDenial(reason string) bool {
 func (w *watchStream) events(to *watcher, h *pb.ResponseHeader, events []*clientv3.Event) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.lastHeader = h
+	w.lastHeader, to.unsentProgress = h, nil
 	m := &pb.WatchResponse{Header: h, WatchId: to.id}
 	size := 0
 	for _, event := range events {
@@ -311,6 +323,8 @@ func (w *watchStream) progressed(to *watcher, h *pb.ResponseHeader, revision int
 	}
 	if to.progress {
 		w.send(&pb.WatchResponse{Header: headerAt(h, revision), WatchId: to.id})
+	} else {
+		to.unsentProgress = headerAt(h, revision)
 	}
 }
 

@@ -35,6 +35,20 @@ func (q *queue) push(i item) {
 	q.size++
 }
 
+// all yields the items, oldest first.
+func (q *queue) all(yield func(item) bool) {
+	p, at := q.first, q.from
+	for range q.size {
+		if at == len(p.items) {
+			p, at = p.next, 0
+		}
+		if !yield(p.items[at]) {
+			return
+		}
+		at++
+	}
+}
+
 // pop removes and returns the oldest item. The queue must not be empty.
 func (q *queue) pop() item {
 	b := q.first

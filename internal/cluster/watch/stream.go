@@ -30,6 +30,10 @@ type Response struct {
 	Count  int // number of events
 
 	drops int // the stream's count of drops when this progress notification was queued
+
+	// quiet is set for a response with events. It has the revisions from the one at which the client would resume
+	// without this response, up to that of the first event.
+	quiet revisionSpan
 }
 
 // Stream is the queue between the hub and one client. Watch, Cancel, Reject, Progress and Tick belong to the goroutine

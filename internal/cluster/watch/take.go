@@ -174,9 +174,9 @@ func (t *takeState) events(i item) *Watcher {
 		return nil
 	}
 	if batch.read != nil && batch.read.source != nil && s.TakesPieces {
-		w.takeID, w.resume = 0, batch.read.source.rev+1 // it is not merged into an earlier response
+		w.takeID = 0 // it is not merged into an earlier response
 		r := t.response(w, batch.parts[0].r)
-		r.Revision = batch.through
+		r.Revision, w.resume = batch.through, batch.read.source.rev+1
 		batch.read.source.addPieces(r, w, batch.parts[0])
 		t.bytes, t.sent = takeBytes, t.sent+int64(r.Count)
 		return nil
@@ -219,7 +219,7 @@ func (t *takeState) response(w *Watcher, next *revision) *Response {
 	merges := t.merge && w.takeID == t.s.mu.takeID && next.bytes < fullBytes
 	if !merges || t.dst[w.responseIndex].Bytes >= mergeBytes {
 		w.responseIndex, w.takeID = uint32(len(t.dst)), t.s.mu.takeID
-		t.next()
+		t.next().quiet = revisionSpan{w.resume, next.number}
 	}
 	w.idle = false
 	r := &t.dst[w.responseIndex]
