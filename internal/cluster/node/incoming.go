@@ -165,6 +165,7 @@ func (in *incomingSnapshot) prepare() (err error) {
 		return err
 	}
 	o := snapshot.BuilderOptions{TableBytes: n.SnapshotTables, Partial: in.mu.partial}
+	o.CheckVersion = machine.RefuseNewer
 	o.Reserve = uint64(n.Space.Verdict().SnapshotReserve)
 	if in.refetch != nil && in.refetch.inPlace {
 		o.Reserve, o.TryAnySize = n.MinFreeBytes/inPlaceShare, true

@@ -9,7 +9,6 @@ import (
 
 	"holdfast/internal/lib/directory"
 	"holdfast/internal/lib/ident"
-	"holdfast/internal/state/machine"
 	"holdfast/internal/storage/store"
 )
 
@@ -42,6 +41,8 @@ type BuilderOptions struct {
 	// TryAnySize leaves that first check out, because the size in the header ignores compression and includes garbage.
 	// The transfer still ends if it leaves less than half of Reserve.
 	TryAnySize bool
+	// CheckVersion, if not nil, may refuse the snapshot's machine version before anything is written.
+	CheckVersion func(version uint32) error
 	// TableBytes is the size at which a table is finished; 0 means 64 MiB.
 	TableBytes uint64
 	// Partial is the data of earlier transfers in the directory; nil if the directory is new.
@@ -112,8 +113,10 @@ func (b *Builder) head(h Header) error {
 	if have := (Expected{h.ID, h.Cluster, h.Position}); have != b.want {
 		return fmt.Errorf("%w: it is %+v, but %+v was announced", ErrWrongSnapshot, have, b.want)
 	}
-	if h.MachineVersion > machine.Latest() {
-		return machine.CheckVersion(h.MachineVersion)
+	if check := b.options.CheckVersion; check != nil {
+		if err := check(h.MachineVersion); err != nil {
+			return err
+		}
 	}
 	reclaimable := uint64(0) // space of earlier transfers, which is freed as this one proceeds
 	if b.options.Partial != nil {

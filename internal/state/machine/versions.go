@@ -194,3 +194,11 @@ func (p *Pending) replayVersionRaises(first int) error {
 
 // executes reports whether v supports commands of this kind.
 func (v *Version) executes(k command.Kind) bool { return slices.Contains(v.Kinds, k) }
+
+// RefuseNewer is CheckVersion for the header of a snapshot. It accepts all versions that are not too new.
+func RefuseNewer(version uint32) error {
+	if version > Latest() {
+		return CheckVersion(version)
+	}
+	return nil
+}

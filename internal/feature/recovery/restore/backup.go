@@ -72,7 +72,9 @@ func (b *storeBuilder) readFull(f *backup.File) error {
 				return err
 			}
 			h := head.Header()
-			builder = snapshot.NewBuilder(b.storeFS, b.storeDir, b.Identity, snapshot.Expected{ID: h.ID, Cluster: h.Cluster, Position: h.Position}, snapshot.BuilderOptions{})
+			want := snapshot.Expected{ID: h.ID, Cluster: h.Cluster, Position: h.Position}
+			o := snapshot.BuilderOptions{CheckVersion: machine.RefuseNewer}
+			builder = snapshot.NewBuilder(b.storeFS, b.storeDir, b.Identity, want, o)
 		}
 		b.done += int64(len(chunk)) / 4 // about its size in the compressed file
 		b.progress(min(b.done, b.total), b.total)
