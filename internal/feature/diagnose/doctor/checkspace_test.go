@@ -76,10 +76,12 @@ holdfast_live_bytes 1e6
 		{`holdfast_space_lacking{cause="inodes"} 1` + "\nholdfast_space_uncovered_bytes 0", "df -i", "compaction"},
 		{`holdfast_space_lacking{cause="disk"} 1` + "\nholdfast_space_uncovered_bytes 0\n" +
 			"holdfast_space_set_aside_bytes 2.1e6", "holdfast compaction 7", "small parts"},
+		{`holdfast_space_lacking{cause="disk"} 1` + "\nholdfast_space_uncovered_bytes 0\n" +
+			"holdfast_space_set_aside_bytes 2.9e6", "2.9 MB are set aside", "holdfast compaction"},
 		{`holdfast_space_lacking{cause="disk"} 1` + "\nholdfast_space_uncovered_bytes 7.12e6\n" +
 			"holdfast_space_set_aside_bytes 9e6", "until you free 7.2 MB", "did not fit"},
 	} {
-		status := &clientv3.StatusResponse{Header: &pb.ResponseHeader{MemberId: 1, Revision: 7}, DbSize: 5e6}
+		status := &clientv3.StatusResponse{Header: &pb.ResponseHeader{MemberId: 1, Revision: 7}, DbSize: 2e6}
 		status.DbSizeQuota = 2e6
 		m := &endpointState{status: status, metrics: parseMetrics(common + c.metrics)}
 		m.id = 1

@@ -39,7 +39,8 @@ var clusterConditions = []Condition{
 	// "status" shows only the first few warnings. These come first, because they announce an outage.
 	{"expiry-postponed", Warning, "The end of {leases} is postponed: a member's disk has no room to delete the keys.",
 		"Free space on the full disks, or enlarge them. The leases then end by themselves."},
-	{"no-room-to-delete", Warning, "The disk of {endpoint} has no room to delete all keys.", adviceRoomToDelete},
+	{"no-room-to-delete", Warning, "The disk of {endpoint} has no room to delete all keys: free {missing} there.",
+		adviceRoomToDelete},
 	{"reclaim-blocked", Warning, "The member at {endpoint} needs {room} more disk space to remove compacted data.",
 		adviceRoomToReclaim},
 	{"disk-filling", Warning, "At its current rate, the disk of {endpoint} is full in about {time}.",

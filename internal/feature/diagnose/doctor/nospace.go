@@ -7,6 +7,9 @@ import (
 	"holdfast/internal/lib/shell"
 )
 
+const adviceSetAside = "Of the free space, {aside} are set aside for deleting the keys. " +
+	"Each deletion releases its part."
+
 // addNoSpace adds the finding for the alarm NOSPACE of a member, with the way out that fits its cause.
 func (f *facts) addNoSpace(r *findingList, id uint64) {
 	advice, pairs := "", []string{"member", fmt.Sprintf("%x", id)}
@@ -17,9 +20,11 @@ func (f *facts) addNoSpace(r *findingList, id uint64) {
 		pairs = append(pairs, "live", shell.Size(live), "quota", shell.Size(quota),
 			"target", shell.Size(max(target, 0)), "needed", sizeAtLeast((live+6)/7*8),
 			"revision", fmt.Sprint(m.status.Header.Revision), "missing", sizeAtLeast(v.Uncovered),
-			"room", m.missingRoom(), "pinned", shell.Size(m.pinnedBytes()))
+			"aside", shell.Size(v.SetAside), "room", m.missingRoom(), "pinned", shell.Size(m.pinnedBytes()))
 		if advice = m.wayOut(v); v.Uncovered > 0 {
 			advice += "\n" + adviceRoomToDelete
+		} else if v.Cause == space.NoDiskSpace && v.SetAside > v.Remainder {
+			advice += "\n" + adviceSetAside
 		}
 	} else if len(f.members) > 0 && f.member(id) == nil {
 		advice = adviceDisarm
@@ -32,6 +37,11 @@ func (m *endpointState) wayOut(v space.Verdict) string {
 	quota := m.status.DbSizeQuota
 	reserve := int64(m.metrics.value("holdfast_setting", "name", "min-free-bytes"))
 	hasHistory := m.status.Header.Revision > int64(m.metrics.value("etcd_debugging_mvcc_compact_revision"))
+	// The most that a compaction can free. If the files are smaller than the live data, DbSize does not tell.
+	history := m.status.DbSize
+	if history > m.liveBytes() {
+		history -= m.liveBytes()
+	}
 	switch {
 	case quota > 0 && m.liveBytes() > space.QuotaTarget(quota): // this keeps the alarm, whatever else is lacking
 		return adviceQuota
@@ -45,7 +55,7 @@ func (m *endpointState) wayOut(v space.Verdict) string {
 		return adviceHasSpace
 	case m.pinnedBytes() > 0:
 		return advicePinned
-	case !hasHistory || m.status.DbSize < v.Missing:
+	case !hasHistory || history < v.Missing:
 		return adviceNoSpace
 	case m.metrics.value("holdfast_setting", "name", "auto-compaction") == 0:
 		return adviceHistory + adviceRetention
