@@ -10,6 +10,7 @@ import (
 	"holdfast/internal/cluster/space"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/machine"
+	"holdfast/internal/storage/store"
 )
 
 // Members set aside the disk space that the deletion of all keys takes. If another program has taken it, an expiry
@@ -73,7 +74,7 @@ func (c *expiry) deletionBytes(id ident.LeaseID, limit int64) int64 {
 	// After a failed read the result is too low. The applier then meets the same failure and reports it.
 	_ = c.Node.Leases().Keys(id, func(key []byte) bool {
 		keys.Keys++
-		keys.Bytes += int64(len(key))
+		keys.Bytes += store.KeyWeight(len(key))
 		keys.LeasedKeys, keys.LeasedBytes = keys.Keys, keys.Bytes
 		if keys.Keys%aheadMaxKeys == 0 {
 			c.Node.KeepTime() // this may take long (leadertask.K2)

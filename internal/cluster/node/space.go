@@ -122,7 +122,7 @@ func (s *Space) measure(m *machine.Machine) *space.Disk {
 	}
 	d.NoInodes = directory.LacksInodes(n.FS, n.Settings.DataDir, space.ReservedInodes)
 	if usage, err := directory.Usage(n.FS, n.Settings.DataDir); err == nil {
-		d.Known, d.Free = true, int64(usage.AvailBytes)
+		d.Known, d.Free, d.Manifest = true, int64(usage.AvailBytes), db.ManifestRoom()
 	}
 	// Asking the store can wait for a sync of its manifest. With more room than this, the memtables fit anyway.
 	if d.Known && d.Free-d.Deletion < int64(4*db.LevelBytes()) {

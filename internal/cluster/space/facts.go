@@ -54,6 +54,7 @@ type Disk struct {
 	WasFull  bool // Verdict.DiskFull before this measurement
 
 	Deletion int64 // the most that the deletion of all keys and leases takes
+	Manifest int64 // see store.DB.ManifestRoom; it is set aside too
 	Counted  bool  // without this, Deletion is too low
 	Covered  bool  // Verdict.Covers has once been true for this member's data
 

@@ -157,10 +157,11 @@ func (v *Verdict) judgeDisk(f *Facts) {
 
 // divide sets the space for deletions aside.
 func (v *Verdict) divide(d *Disk) {
-	lacking := DiskTarget(d.Reserve) + d.Deletion - d.Free
+	needed := d.Deletion + d.Manifest
+	lacking := DiskTarget(d.Reserve) + needed - d.Free
 	v.Covers = d.Counted && lacking <= 0
 	if d.Covered || v.Covers {
-		v.SetAside = d.Deletion
+		v.SetAside = needed
 	} else {
 		v.Exempt = d.Counted
 	}
@@ -168,7 +169,7 @@ func (v *Verdict) divide(d *Disk) {
 		v.Uncovered = lacking
 	}
 	v.Spare = v.Remainder - 2*d.Reserve
-	if room := d.Free - d.Unflushed - d.Floor; room < d.Deletion || !d.Counted {
+	if room := d.Free - d.Manifest - d.Unflushed - d.Floor; room < d.Deletion || !d.Counted {
 		v.ExpiryRoom = max(room, 1)
 	}
 }

@@ -60,6 +60,7 @@ func TestVerdicts(t *testing.T) {
 		{"less than two reserves", 131, same, "urgent"},
 		{"just the reserve", 116, same, "urgent"},
 		{"less than the reserve", 115, same, full + " missing-3"},
+		{"a large manifest", 116, func(f *Facts) { f.Disk.Manifest = mib }, full + " missing-3"},
 		{"a full disk needs an eighth more", 117, func(f *Facts) { f.Disk.WasFull = true }, full + " missing-1"},
 		{"and then has space", 118, func(f *Facts) { f.Disk.WasFull = true }, "urgent"},
 		{"another program has taken the space", 20, same, full + " missing-98 uncovered-98 expiry-17"},

@@ -139,7 +139,7 @@ func (w *Writer) Attach(id ident.LeaseID, key []byte) {
 	w.key = appendAttachment(w.key[:0], id, key)
 	w.batch.Set(w.key, nil)
 	w.addedKeys++
-	w.addedBytes += int64(len(key))
+	w.addedBytes += store.KeyWeight(len(key))
 }
 
 // Detach detaches key from a lease. Call it in the batch that deletes the key or changes its lease (L1).
@@ -147,10 +147,10 @@ func (w *Writer) Detach(id ident.LeaseID, key []byte) {
 	w.key = appendAttachment(w.key[:0], id, key)
 	w.batch.Delete(w.key)
 	w.addedKeys--
-	w.addedBytes -= int64(len(key))
+	w.addedBytes -= store.KeyWeight(len(key))
 }
 
-// AddedKeys returns by how much w has changed the number of attached keys, and the sum of their lengths.
+// AddedKeys returns by how much w has changed the number of attached keys, and the sum of their store.KeyWeight.
 func (w *Writer) AddedKeys() (keys, bytes int64) { return w.addedKeys, w.addedBytes }
 
 // Keys returns up to most keys of a lease after the key after, in order, with the Writer's own

@@ -23,7 +23,7 @@ import (
 // Releases up to 0.6.0 ignore the record and do not update it. So it counts only at its revision. Without a valid
 // record, CountKeys counts again.
 
-// KeySizes describes some live keys, without their values.
+// KeySizes describes some live keys, without their values. The bytes of a key are its store.KeyWeight.
 type KeySizes struct {
 	Keys, Bytes             int64
 	LeasedKeys, LeasedBytes int64 // those of them that have a lease
@@ -167,9 +167,10 @@ func (m *Machine) SetCovered() {
 	m.keys.mu.atOpen.Covered = true
 }
 
-// InheritCovered copies KeyCount.Covered from the machine that m replaces, and stores it without a flush.
+// InheritCovered copies KeyCount.Covered from the machine that m replaces, and stores it without a flush. A store
+// without keys passes nothing on: any disk has room for their deletion, also that of a member that is just joining.
 func (m *Machine) InheritCovered(from *Machine) error {
-	if !from.KeyCount().Covered {
+	if c := from.KeyCount(); !c.Covered || c.Keys == 0 {
 		return nil
 	}
 	m.SetCovered()
@@ -253,7 +254,7 @@ func countKeysAt(db *store.DB, revision ident.Revision, rest func() error) (size
 		return sizes, false, rest()
 	}
 	add := func(keys, bytes *int64, key []byte) error {
-		*bytes += int64(len(key))
+		*bytes += store.KeyWeight(len(key))
 		if *keys++; *keys%countStep == 0 {
 			return rest()
 		}

@@ -25,7 +25,7 @@ func (r *harness) checkKeyCount() {
 	defer view.Close()
 	var want KeySizes
 	view.Reader(r.t.Context()).EachHead(span("\x00", "\x00"), func(row mvcc.Row) bool {
-		key := KeySizes{Keys: 1, Bytes: int64(len(row.Key()))}
+		key := KeySizes{Keys: 1, Bytes: store.KeyWeight(len(row.Key()))}
 		if row.Lease != 0 {
 			key.LeasedKeys, key.LeasedBytes = key.Keys, key.Bytes
 		}
@@ -37,13 +37,16 @@ func (r *harness) checkKeyCount() {
 	}
 }
 
-// putRandomKeys writes keys that do not compress.
+// putRandomKeys writes keys that do not compress. Long ones share a prefix, so that the index has them whole.
 func (r *harness) putRandomKeys(count, length int, lease ident.LeaseID) {
 	noise := rand.NewChaCha8([32]byte{byte(r.last)})
 	var puts []any
 	for i := range count {
 		key := make([]byte, length)
 		_, _ = noise.Read(key) // it never fails
+		if length > 1000 {
+			_, _ = rand.NewChaCha8([32]byte{}).Read(key[:length-8])
+		}
 		if puts = append(puts, &command.Put{Key: key, Lease: lease}); len(puts) == 100 || i == count-1 {
 			r.apply(r.pack(puts...))
 			puts = nil
@@ -113,9 +116,9 @@ func TestCountKeysBesideApplier(t *testing.T) {
 	}
 }
 
-// DeletionBytes bounds what a deletion adds to the files, for keys of any length. It is not much more than that.
+// DeletionBytes bounds what a deletion adds to the files, for keys of any length. For short ones it is close.
 func TestDeletionBytes(t *testing.T) {
-	for _, length := range []int{4, 40, 500, 5000, 100_000} {
+	for _, length := range []int{4, 40, 500, 2048, 16_000, 100_000} {
 		for _, lease := range []ident.LeaseID{0, 1} {
 			t.Run(fmt.Sprintf("length %d, lease %d", length, lease), func(t *testing.T) {
 				r := createHarness(t, vfs.NewMem(), mvcc.Options{}, Options{})
@@ -131,10 +134,52 @@ func TestDeletionBytes(t *testing.T) {
 				r.putRandomKeys(max(400_000/(length+100), 12), length, lease)
 				bound, before := r.DeletionBytes(), written()
 				r.do(&command.DeleteRange{Interval: span("\x00", "\x00")})
-				if took := written() - before; took > bound || took < bound/3 {
+				if took := written() - before; took > bound || length < 1000 && took < bound/3 {
 					t.Errorf("the deletion took %d bytes, and the bound is %d", took, bound)
 				}
 			})
 		}
+	}
+}
+
+// A snapshot inherits Covered only from a store with keys. So a joining member raises no alarm that the others do not.
+func TestInheritCovered(t *testing.T) {
+	old := createHarness(t, vfs.NewMem(), mvcc.Options{}, Options{})
+	defer old.close(false)
+	source := createHarness(t, vfs.NewMem(), mvcc.Options{}, Options{})
+	source.do(put("k", "v"))
+	if err := source.db.Delete(keySizesKey, pebble.NoSync); err != nil { // as in a snapshot
+		t.Fatal(err)
+	}
+	source.close(true)
+	for _, want := range []bool{false, true} {
+		adopted := openHarness(t, source.fs, mvcc.Options{}, Options{})
+		if err := adopted.InheritCovered(old.Machine); err != nil {
+			t.Fatal(err)
+		}
+		adopted.close(true)
+		restarted := openHarness(t, source.fs, mvcc.Options{}, Options{})
+		if restarted.KeyCount().Covered != want {
+			t.Errorf("after a store with %d keys: %+v", old.State().LiveKeys, restarted.KeyCount())
+		}
+		restarted.close(false)
+		old.do(put("k", "v"))
+	}
+}
+
+// With long keys, a step of a compaction ends after few changes, so that the disk's room is checked in time.
+func TestStepsWithLongKeys(t *testing.T) {
+	r := createHarness(t, vfs.NewMem(), mvcc.Options{}, Options{})
+	defer r.close(false)
+	r.putRandomKeys(30, 100_000, 0)
+	r.do(&command.DeleteRange{Interval: span("\x00", "\x00")})
+	r.do(&command.Compaction{Revision: r.State().Revision})
+	for _, want := range []bool{false, true} {
+		if done, err := r.kv.CompactStep(nil); err != nil || done != want {
+			t.Fatalf("done is %v, want %v: %v", done, want, err)
+		}
+	}
+	if versions := r.kv.Counts().Versions; versions != 0 {
+		t.Errorf("%d versions are left", versions)
 	}
 }

@@ -151,8 +151,11 @@ func (s *Store) CompactStep(rest func()) (done bool, err error) {
 	w.more = w.it.First()
 	b := s.db.NewBatch()
 	defer b.Close()
-	for left := s.options.StepChanges; left > 0 && w.progress.done < target; left -= batchChanges {
+	// The caller checks the disk's room between steps. With long keys, a step must not write more than a memtable.
+	w.bytesLeft = int64(s.db.LevelBytes() / 4)
+	for left := s.options.StepChanges; left > 0 && w.bytesLeft > 0 && w.progress.done < target; left -= batchChanges {
 		b.Reset()
+		bytesBefore := w.bytesLeft
 		if err := w.remove(b, min(left, batchChanges)); err != nil {
 			return false, store.WrapRead("compact the versions of keys", err)
 		}
@@ -164,7 +167,7 @@ func (s *Store) CompactStep(rest func()) (done bool, err error) {
 		if err := b.Set(progressKey, appendProgress(nil, w.progress), nil); err != nil {
 			return false, store.WrapRead("move the cursor of the compaction", err)
 		}
-		s.compaction.bytesSinceMerge += int64(b.Len())
+		s.compaction.bytesSinceMerge += max(int64(b.Len()), bytesBefore-w.bytesLeft)
 		if err := store.Commit(b); err != nil {
 			return false, store.WrapRead("commit a step of the compaction", err)
 		}
@@ -195,6 +198,8 @@ type historyCompactor struct {
 	from     ident.Revision // the first revision whose history stays
 	order    *orderSearch
 	key      []byte
+
+	bytesLeft int64 // of the disk space that the deletions of this step may take
 }
 
 // remove adds to b the deletions for the next changes of the history, at most the given number: the version that each
@@ -205,7 +210,7 @@ func (w *historyCompactor) remove(b *pebble.Batch, changes int) error {
 		if err != nil {
 			return err
 		}
-		if changes--; changes < 0 {
+		if changes--; changes < 0 || w.bytesLeft <= 0 {
 			w.progress.walked = c.at
 			return nil
 		}
@@ -235,6 +240,7 @@ func (w *historyCompactor) remove(b *pebble.Batch, changes int) error {
 func (w *historyCompactor) removeVersion(b *pebble.Batch, key []byte, rev ident.Revision) error {
 	w.progress.removed++
 	w.key = appendVersionKey(w.key[:0], key, rev)
+	w.bytesLeft -= store.KeyWeight(len(w.key))
 	if err := b.Delete(w.key, nil); err != nil {
 		return err
 	}
@@ -242,6 +248,7 @@ func (w *historyCompactor) removeVersion(b *pebble.Batch, key []byte, rev ident.
 	if record == nil {
 		return err
 	}
+	w.bytesLeft -= store.KeyWeight(len(record))
 	return b.Delete(record, nil)
 }
 

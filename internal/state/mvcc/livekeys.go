@@ -8,7 +8,7 @@ import (
 	"holdfast/internal/lib/ident"
 )
 
-// AddedKeys returns by how much w has changed the number of live keys, and the sum of their lengths.
+// AddedKeys returns by how much w has changed the number of live keys, and the sum of their store.KeyWeight.
 func (w *Writer) AddedKeys() (keys, bytes int64) { return w.counts.LiveKeys - w.live, w.addedKeyBytes }
 
 // EachLiveKey calls visit for each key that a snapshot has at the revision rev, in order. It reads no values. The key

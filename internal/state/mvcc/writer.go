@@ -302,7 +302,7 @@ func (w *Writer) put(key, value []byte, lease ident.LeaseID, prev Row) {
 	}
 	if !existed {
 		w.counts.LiveKeys++
-		w.addedKeyBytes += int64(len(key))
+		w.addedKeyBytes += store.KeyWeight(len(key))
 	}
 	w.store.totals.Puts.Add(1)
 	w.store.totals.PutBytes.Add(int64(len(key) + len(value)))
@@ -334,7 +334,7 @@ func (w *Writer) delete(prev Row) {
 	w.batch.Set(w.key, tombstone[:])
 	w.deleted.add(key)
 	w.counts.LiveKeys--
-	w.addedKeyBytes -= int64(len(key))
+	w.addedKeyBytes -= store.KeyWeight(len(key))
 	w.counts.LiveBytes -= prev.size()
 	w.replaced += prev.size()
 	if w.firstUnlisted == 0 && !repeated && w.eventBytes <= w.store.options.EventBytes {

@@ -32,6 +32,8 @@ type monitor struct {
 	shrinker    shrinker
 	rewriting   atomic.Pointer[rewriting] // nil unless a rewrite is under way
 
+	manifest atomic.Pointer[string] // the path of the current one
+
 	memTableBytes uint64 // Options.MemTableBytes
 
 	blobs        atomic.Bool   // large values go into blob files
@@ -112,6 +114,9 @@ func (a *monitor) listener() *pebble.EventListener {
 		DataCorruption: func(info pebble.DataCorruptionInfo) {
 			failedReads.Add(1)
 			a.fail(&Corruption{File: info.Path, Offset: blockOffset(info.Details), Err: info.Details})
+		},
+		ManifestCreated: func(info pebble.ManifestCreateInfo) {
+			a.manifest.Store(&info.Path)
 		},
 		FlushEnd: func(pebble.FlushInfo) {
 			a.flushes.Add(1)

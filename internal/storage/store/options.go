@@ -109,7 +109,7 @@ func pebbleOptions(fs vfs.FS, o Options, a *monitor) *pebble.Options {
 		L0CompactionFileThreshold:   500,
 		L0StopWritesThreshold:       l0StopWrites,
 		LBaseMaxBytes:               o.LevelBytes,
-		MaxManifestFileSize:         max(o.LevelBytes/16, 256<<10), // Pebble's 128 MiB would fill a small disk
+		MaxManifestFileSize:         manifestBytes(o.LevelBytes),
 		BytesPerSync:                1 << 20,
 		EventListener:               a.listener(),
 		LoggerAndTracer:             &logger{monitor: a, logf: o.Logf},
