@@ -238,6 +238,27 @@ func TestStaleObserverIntegration(t *testing.T) {
 	}
 }
 
+// After a switch of sites, the old site bootstraps again without contact. The quorum of the other site stops it (H1).
+func TestEmptiedSiteStopsBesideQuorumIntegration(t *testing.T) {
+	atDistances(t, 1, 1, func(s *twoSites) {
+		emptied, voter := s.east[0], s.west[0]
+		s.eventually(func() error {
+			r := s.run(voter, "member", "roles", "--voters="+voter.Name)
+			return unless(r.Code == 0, r)
+		})
+		cut := s.cutBetween(s.east, s.west)
+		s.empty(emptied)
+		s.check(emptied.Start())
+		s.put(emptied, "/app/anew")
+		s.check(cut.Heal())
+		waitFor(s.t, "the emptied member to stop", func() bool { return !emptied.Running() })
+		if !hasFile(emptied, "DISOWNED") {
+			s.t.Error("it would start again")
+		}
+		s.put(voter, "/app/beside")
+	}, 70, 300)
+}
+
 // bootstrapBesideStale bootstraps the voters again while the observer is away, and brings it back.
 func (s *twoSites) bootstrapBesideStale(observer *launch.Member) {
 	observer.Kill()

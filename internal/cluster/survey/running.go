@@ -48,9 +48,9 @@ func (s *Status) hasMemberAt(urls ...string) bool {
 // AskRival is the survey that a hello with the peer at urls has asked for. rival is that peer's answer, which is empty
 // if there is none. The caller passes it to ReplacedIn.
 //
-// yield says whether this member must believe the rival, if that claims that it has lost its data or was removed. Only
-// a restored member does, and only if the rival has a quorum (V5). The quorum is counted from fresh answers, because a
-// member that was paused or cut off may still believe in its leader.
+// yield says whether this member must believe the rival, if that claims that it has lost its data or was removed. It
+// does only if the rival has a quorum (V5, V8). The quorum is counted from fresh answers, because a member that was
+// paused or cut off may still believe in its leader.
 func AskRival(ctx context.Context, network Network, own Status, urls []string) (rival Answer, yield bool) {
 	ask := func(urls []string) []Answer {
 		answers := askMore(ctx, network, longSilence, nil, urls[:min(len(urls), maxFollowed)])
@@ -64,7 +64,7 @@ func AskRival(ctx context.Context, network Network, own Status, urls []string) (
 	}
 	// No quorum decides between the histories of a recovery. A restored cluster of one is its own quorum from the
 	// start, so that says nothing about the operator's intent.
-	if rival = answers[0]; !own.Restored || rival.Last() != own.Last() || own.Established(false) {
+	if rival = answers[0]; rival.Last() != own.Last() || own.Restored && own.Established(false) {
 		return rival, false
 	}
 	var others []string
@@ -73,7 +73,11 @@ func AskRival(ctx context.Context, network Network, own Status, urls []string) (
 			others = append(others, m.PeerURLs...)
 		}
 	}
-	return rival, rival.keepsQuorum(append(ask(others), rival))
+	// A rival that has never met the founders of a second bootstrap would take them for its own members.
+	theirs := filter(ask(others), func(a Answer) bool {
+		return own.Restored || own.member(a.Member) == nil || !together(own.Identity, a.Identity)
+	})
+	return rival, rival.keepsQuorum(append(theirs, rival))
 }
 
 // ReplacedIn returns the lineage of a running member whose recovery has replaced the history of this one (V6).
@@ -81,7 +85,7 @@ func (s *Status) ReplacedIn(answers []Answer) (_ ident.Lineage, replaced bool) {
 	return replacedIn(s.Identity, answers)
 }
 
-// Established reports whether this member's cluster may hold acknowledged writes that must outlast a stranger's claim
+// Established reports whether this member's cluster may hold acknowledged writes, so that it doubts a stranger's claim
 // (V8). listsOthers says that the member has a peer list with other members.
 //
 // A lone member without such a list is never established. It may be the emptied first member of a cluster that has

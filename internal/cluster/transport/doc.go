@@ -30,9 +30,9 @@
 //	    one, and its own connections for messages have ended. The report follows the last message
 //	    of those connections, and is made once until the peer is reached again.
 //	P10 A restored member is told to stop by a peer with data from before the restore only if
-//	    Config.Survey agrees. A member of an established cluster is never told of lost data by a
-//	    non-member. Neither records the incarnation of such a peer. A restored member and one
-//	    that has bootstrapped empty refuse each other, and neither stops.
+//	    Config.Survey agrees. The same holds if a non-member tells a member of an established
+//	    cluster of lost data. Neither records the incarnation of such a peer. A restored member and
+//	    one that has bootstrapped empty refuse each other, and neither stops.
 //
 // This member opens one connection of each class to a peer. The peer's messages arrive on connections that the peer
 // opens. On each connection, messages flow in one direction, and answers to probes, calls and snapshots in the other:

@@ -118,7 +118,7 @@ func (p Party) answer(h hello) (w helloReply, refusal error) {
 	case peer.KnowsAnother(own):
 		w.status, refusal = statusDataLost, p.doubt(h.from, fmt.Errorf("member %v says: %w", h.from, ErrDataLost))
 		if p.Outsider && !p.Hello.Restored {
-			w.status = statusWrongCluster // so the peer learns that this member will not stop
+			w.status = statusWrongCluster // so the peer reports a second cluster
 		}
 	default:
 		w.status, refusal = statusWrongCluster, otherFirstState(h.from, h.versions.Restored)
@@ -190,7 +190,7 @@ func (p Party) doubt(peer ident.MemberID, claim error) error {
 	text := fmt.Sprintf("member %v is not in this cluster, and knows this member by another data directory: %v; "+
 		"it may have the data of the earlier cluster, so keep its files, and run \"holdfast status\"",
 		peer, ErrOtherFounding)
-	return &doubtError{text, nil}
+	return &doubtError{text, claim}
 }
 
 // awaitsAcceptance reports whether the sender of h must accept this member before it is recorded. Its first hello does

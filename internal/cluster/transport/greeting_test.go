@@ -54,7 +54,7 @@ func TestGreet(t *testing.T) {
 		"restored, removed before":     {[]change{restored, removed}, "surveys lost/, records/records"},
 		"restored, removed afterwards": {[]change{restored, removed, met}, "removed/, records/records"},
 		"restored and empty":           {[]change{restored, empty}, "/, /"},
-		"a stale non-member":           {[]change{outsider, stale}, "surveys/, surveys/"},
+		"a stale non-member":           {[]change{outsider, stale}, "surveys lost/, surveys lost/"},
 		"removed by a non-member":      {[]change{outsider, removed}, "removed/, records/records"},
 	} {
 		one := Party{Identity: ident.Identity{Cluster: 7, Member: 1, Incarnation: 10}, Met: map[ident.MemberID]uint64{}}
@@ -71,7 +71,7 @@ func TestGreet(t *testing.T) {
 	}
 }
 
-// A member that will not stop for a stale non-member says so, unless it was restored and may yet yield.
+// A member tells a stale non-member that it has another cluster, unless it was restored.
 func TestAnswerToStaleNonMember(t *testing.T) {
 	stale := Party{Identity: ident.Identity{Cluster: 7, Member: 2, Incarnation: 20}}
 	stale.Met = map[ident.MemberID]uint64{1: 99}
