@@ -136,7 +136,7 @@ func printProposal(out io.Writer, p *takeover.Proposal) {
 	if !p.HasArchive {
 		fmt.Fprintln(out, "No archive was compared, because these settings have no --archive.")
 	}
-	fmt.Fprintf(out, "\nThe cluster continues at revision %d, with %s. Watchers must list again.\n",
+	fmt.Fprintf(out, "\nThe cluster continues at revision %d or above, with %s. Watchers must list again.\n",
 		p.Plan.To, shell.Count(len(p.Voters), "voter"))
 	list("Voters", p.Voters)
 	list("Return as observers", p.Observers)

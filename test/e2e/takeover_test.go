@@ -54,10 +54,12 @@ func TestSecondRecoveryReusesNoRevisionIntegration(t *testing.T) {
 			m.Kill()
 		}
 		first, second := s.west[1], s.west[2]
+		// The plan of the second survivor is older than everything that the first one does.
+		mustPrint(s.t, s.recover(second, "--yes", "--discard-newer"), 0, "The plan is recorded")
 		s.takeOver(first, "/app/at-first")
 		seen := s.put(first, "/app/seen")
 		first.Kill()
-		s.takeOver(second, "/app/at-second")
+		s.check(second.Start())
 		if revision := s.put(second, "/app/later"); revision <= seen || revision >= 1e14 {
 			s.t.Fatalf("a client has seen revision %d, and the second recovery has reached %d", seen, revision)
 		}

@@ -93,6 +93,15 @@ func (m *Member) completeRecovery() error {
 		if err != nil {
 			return err
 		}
+		// The revision is fixed before the first step, so that every repetition uses the same one.
+		now := cmp.Or(m.o.Clock, node.SystemClock()).Wall()
+		if to := takeover.RevisionAtStart(plan.To, now, m.marks.Lineage); to != plan.To {
+			plan.To = to
+			if err := m.dir.SetRecoveryPlan(plan); err != nil {
+				return err
+			}
+			m.marks.Recovery = plan
+		}
 		lineage := m.marks.Lineage.Then(plan.ID, d.Known())
 		if err := m.dir.SetLineage(lineage); err != nil {
 			return err

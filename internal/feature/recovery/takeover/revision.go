@@ -23,23 +23,47 @@ const (
 
 // newRevision returns the revision at which the recovered cluster continues.
 func (f *Facts) newRevision() ident.Revision {
-	from := f.Applied.Revision
-	byCopies := from + ident.Revision(archive.BumpAbove(from, f.Archived))
-	if f.Now.Unix() < revisionEpoch {
-		return byCopies
-	}
-	byClock := (f.Now.UnixMilli() - revisionEpoch*1000) * (revisionsPerSecond / 1000)
-	// For some hours after a recovery, byCopies would be the greater one, and the same at each survivor. A billion for
-	// each recovery of this history keeps the clock ahead of it.
-	byClock += int64(len(f.Directory.Recoveries)) * archive.DefaultRevisionBump
-	return max(byCopies, ident.Revision(byClock))
+	return max(f.revisionByCopies(), revisionByClock(f.Now, f.Directory.Lineage))
 }
 
-// warnOfClock returns a sentence if the clock cannot be right, or "".
-func (f *Facts) warnOfClock() string {
-	if f.Now.Unix() >= revisionEpoch && f.Now.UTC().Year() <= lastYear {
-		return ""
+func (f *Facts) revisionByCopies() ident.Revision {
+	return f.Applied.Revision + ident.Revision(archive.BumpAbove(f.Applied.Revision, f.Archived))
+}
+
+// revisionByClock returns the revision for a recovery of a history at some time.
+func revisionByClock(now time.Time, l ident.Lineage) ident.Revision {
+	if now.Unix() < revisionEpoch {
+		return 0
 	}
-	return fmt.Sprintf("The clock of this machine shows %s, and the new revision is derived from it. "+
-		"If that is wrong, set the clock and run the command again.", f.Now.UTC().Format(time.DateOnly))
+	byClock := (now.UnixMilli() - revisionEpoch*1000) * (revisionsPerSecond / 1000)
+	// For some hours after a recovery, revisionByCopies would be the greater one, and the same at each survivor. A
+	// billion for each recovery of this history keeps the clock ahead of it.
+	return ident.Revision(byClock + int64(len(l.Recoveries))*archive.DefaultRevisionBump)
+}
+
+// RevisionAtStart returns the revision for the start that begins a planned recovery of the history l. Another survivor
+// may have served since the plan was made. A clock that cannot be right is ignored, because nobody confirms it now.
+func RevisionAtStart(planned ident.Revision, now time.Time, l ident.Lineage) ident.Revision {
+	if !isPlausible(now) {
+		return planned
+	}
+	return max(planned, revisionByClock(now, l))
+}
+
+func isPlausible(now time.Time) bool {
+	return now.Unix() >= revisionEpoch && now.UTC().Year() <= lastYear
+}
+
+// warnOfClock returns a sentence if the clock cannot keep this recovery from the revisions of another one, or "".
+func (f *Facts) warnOfClock() string {
+	switch {
+	case !isPlausible(f.Now):
+		return fmt.Sprintf("The clock of this machine shows %s, and the new revision is derived from it. "+
+			"If that is wrong, set the clock and run the command again.", f.Now.UTC().Format(time.DateOnly))
+	case f.revisionByCopies() > revisionByClock(f.Now, f.Directory.Lineage):
+		return "The revisions of this cluster are ahead of the clock, so every survivor gets the same new revision. " +
+			"If another survivor was recovered before and is lost, restart all clients that watch: " +
+			"they could miss changes without an error."
+	}
+	return ""
 }

@@ -164,8 +164,34 @@ func TestWrongClock(t *testing.T) {
 		f := survivor()
 		f.Now, f.Applied.Revision = time.Date(year, 6, 1, 0, 0, 0, 0, time.UTC), 1<<60
 		p, err := Decide(f, Choice{})
-		if err != nil || p.Plan.To != 1<<60+1_000_000_000 || (p.WrongClock != "") != warns {
+		if err != nil || p.Plan.To != 1<<60+1_000_000_000 || strings.Contains(p.WrongClock, "shows") != warns {
 			t.Errorf("in %d the plan is %+v, with the warning %q: %v", year, p.Plan, p.WrongClock, err)
+		}
+	}
+}
+
+// Revisions that are ahead of the clock give every survivor the same one, which the operator is told.
+func TestRevisionsAheadOfClock(t *testing.T) {
+	f := survivor()
+	f.Now = time.Date(2027, 6, 1, 0, 0, 0, 0, time.UTC)
+	f.Applied.Revision = f.newRevision() // as after the restore of a recovered cluster
+	if p, err := Decide(f, Choice{}); err != nil || !strings.Contains(p.WrongClock, "ahead of the clock") {
+		t.Errorf("the warning is %q: %v", p.WrongClock, err)
+	}
+}
+
+// An old plan begins at the revision of its start, unless the clock has gone wrong since.
+func TestRevisionAtStart(t *testing.T) {
+	f := survivor()
+	f.Now = time.Date(2027, 6, 1, 0, 0, 0, 0, time.UTC)
+	planned := f.newRevision()
+	for later, want := range map[time.Time]ident.Revision{
+		f.Now.Add(time.Minute):   planned + 60*revisionsPerSecond,
+		f.Now.Add(-time.Minute):  planned,
+		f.Now.AddDate(100, 0, 0): planned,
+	} {
+		if got := RevisionAtStart(planned, later, f.Directory.Lineage); got != want {
+			t.Errorf("at %v: %d, want %d", later, got, want)
 		}
 	}
 }
