@@ -238,8 +238,8 @@ func TestStaleObserverIntegration(t *testing.T) {
 	}
 }
 
-// After a switch of sites, the old site bootstraps again without contact. The quorum of the other site stops it (H1).
-func TestEmptiedSiteStopsBesideQuorumIntegration(t *testing.T) {
+// After a switch of sites, the old site bootstraps again without contact. A voter of the other site stops it (H1).
+func TestEmptiedSiteStopsBesideVoterIntegration(t *testing.T) {
 	atDistances(t, 1, 1, func(s *twoSites) {
 		emptied, voter := s.east[0], s.west[0]
 		s.eventually(func() error {

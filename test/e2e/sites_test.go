@@ -42,7 +42,7 @@ func TestLossOfMainSiteIntegration(t *testing.T) {
 	s.check(survivor.Stop(syscall.SIGTERM))
 	s.eventually(func() error { // on a busy machine, the voters may answer too late
 		r := s.recover(survivor, "--discard-newer")
-		return unless(r.Code == 1 && strings.Contains(r.Stderr, "nothing to recover"), r)
+		return unless(r.Code == 1 && strings.Contains(r.Stderr, "the recovery is refused"), r)
 	})
 	s.check(survivor.Start())
 

@@ -193,10 +193,12 @@ func TestOtherClusters(t *testing.T) {
 	}
 }
 
-// Only a restored member whose own cluster has had no quorum yields, and only to a quorum of its own lineage (V5).
+// A restored member yields only if its own cluster has had no quorum, and only to a quorum of its own lineage (V5).
+// Another member yields to any voter, but to no observer (V8).
 func TestAskRival(t *testing.T) {
 	restored := with(statusWith(urls...), func(s *Status) { s.Restored = true })
 	established := with(restored, func(s *Status) { s.Unapplied = true })
+	demoteB := func(a *Answer) { a.Members[1].IsLearner = true }
 	alone := with(established, func(s *Status) { s.Members = s.Members[:1] })
 	for name, c := range map[string]struct {
 		own     Status
@@ -205,7 +207,8 @@ func TestAskRival(t *testing.T) {
 	}{
 		"a quorum":         {restored, running(false, nil), true},
 		"a minority":       {restored, running(false, nil)[:1], false},
-		"no restore":       {statusWith(urls...), running(false, nil), false},
+		"a voter":          {statusWith(urls...), running(false, nil)[:1], true},
+		"an observer":      {statusWith(urls...), running(false, demoteB), false},
 		"a quorum of both": {established, running(false, nil), false},
 		"a cluster of one": {alone, running(false, nil), true},
 		"a recovery":       {restored, running(false, func(a *Answer) { a.Recoveries = []uint64{5} }), false},

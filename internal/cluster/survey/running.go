@@ -48,9 +48,9 @@ func (s *Status) hasMemberAt(urls ...string) bool {
 // AskRival is the survey that a hello with the peer at urls has asked for. rival is that peer's answer, which is empty
 // if there is none. The caller passes it to ReplacedIn.
 //
-// yield says whether this member must believe the rival, if that claims that it has lost its data or was removed. It
-// does only if the rival has a quorum (V5, V8). The quorum is counted from fresh answers, because a member that was
-// paused or cut off may still believe in its leader.
+// yield says whether this member must believe the rival, if that claims that it has lost its data or was removed. A
+// restored member does so only if the rival has a quorum (V5). The quorum is counted from fresh answers, because a
+// member that was paused or cut off may still believe in its leader. Any other member believes a voter (V8).
 func AskRival(ctx context.Context, network Network, own Status, urls []string) (rival Answer, yield bool) {
 	ask := func(urls []string) []Answer {
 		answers := askMore(ctx, network, longSilence, nil, urls[:min(len(urls), maxFollowed)])
@@ -62,9 +62,15 @@ func AskRival(ctx context.Context, network Network, own Status, urls []string) (
 	if len(answers) == 0 {
 		return Answer{}, false
 	}
-	// No quorum decides between the histories of a recovery. A restored cluster of one is its own quorum from the
-	// start, so that says nothing about the operator's intent.
-	if rival = answers[0]; rival.Last() != own.Last() || own.Restored && own.Established(false) {
+	switch rival = answers[0]; {
+	case rival.Last() != own.Last(): // no claim decides between the histories of a recovery
+		return rival, false
+	case !own.Restored:
+		// A voter may hold writes that this member's id has acknowledged with its earlier directory (H1). The list lets
+		// voters bootstrap without the observers, so an observer's claim shows no mistake.
+		return rival, rival.View().Voters.Has(ident.MemberID(rival.Member))
+	case own.Established(false):
+		// A restored cluster of one is its own quorum from the start, which says nothing about the operator's intent.
 		return rival, false
 	}
 	var others []string
@@ -73,11 +79,7 @@ func AskRival(ctx context.Context, network Network, own Status, urls []string) (
 			others = append(others, m.PeerURLs...)
 		}
 	}
-	// A rival that has never met the founders of a second bootstrap would take them for its own members.
-	theirs := filter(ask(others), func(a Answer) bool {
-		return own.Restored || own.member(a.Member) == nil || !together(own.Identity, a.Identity)
-	})
-	return rival, rival.keepsQuorum(append(theirs, rival))
+	return rival, rival.keepsQuorum(append(ask(others), rival))
 }
 
 // ReplacedIn returns the lineage of a running member whose recovery has replaced the history of this one (V6).

@@ -16,7 +16,7 @@
 //	V7  A recovery does not begin while a quorum may work, or another recovery or a listed member of a foreign history
 //	    answers. Two that have begun stop nobody.
 //	V8  A member whose cluster has had a quorum believes a non-member that it has lost its data only if that
-//	    one still has a quorum.
+//	    one is a voter. So a stale observer stops nobody.
 //	H1  An empty directory never takes over the id of a member that has run.
 //	H2  A list founds a cluster only after every listed member has answered that it is empty and has the same list.
 //	    Those that are marked as observers found nothing, and need not answer unless they were seen with data.

@@ -101,7 +101,7 @@ const polled = places
 // askRival is Member.askRival.
 func (m *model) askRival(w *world, p, q place) finding {
 	v := view{reached: only(q)}
-	if w.hosts[p].lineage == w.hosts[q].lineage { // no other member asks on, and fewer answers make fewer questions
+	if w.hosts[p].wasRestored { // no other member asks on, and fewer answers make fewer questions
 		v.reached = everybody &^ w.cutOff
 	}
 	own, reports := m.reportOf(&w.hosts[p], &leadership{}), m.ask(w, p, v)

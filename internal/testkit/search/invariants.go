@@ -254,8 +254,8 @@ func (m *model) checkStop(w *world, h, peer *host, dataLost bool) {
 	case h.wasRestored:
 	case h.has(peer) && peer.knowsAnother(h) && !h.knowsAnother(peer):
 		// A founder returns with its data to those that have bootstrapped again without it. They must stop (H1).
-	case dataLost && slices.ContainsFunc(all, hasQuorum):
-		// The cluster that they have left still serves, with other voters. They must stop too (H1, V8).
+	case dataLost && (peer.voters | peer.outgoing).has(peer.at) && !h.knowsAnother(peer):
+		// So does a later voter, whose id they do not know. An observer does not stop them (V8).
 	case !dataLost && cannotTell(h, peer):
 	case h.lineage != 0:
 		m.fail("V7: a member of another history stops a recovered one")

@@ -244,9 +244,13 @@ func (f *facts) staleObservers(members []*endpointState) (names []string) {
 		return nil
 	}
 	var marked []string // the peer URLs at which the other side finds them
+	// Any list will do, because a slow member may have sent its metrics, but no report.
+	unmarked := func(at string) bool {
+		marks := func(m *endpointState) bool { return slices.Contains(m.details.GetMarkedPeers(), at) }
+		return !slices.ContainsFunc(members, marks)
+	}
 	for _, m := range members {
 		foreign := m.foreignPeers()
-		unmarked := func(at string) bool { return !slices.Contains(m.details.GetMarkedPeers(), at) }
 		switch {
 		case foreign == nil && len(m.having(ident.Foreign, members)) == 0:
 		case m.metrics.on("holdfast_is_observer") && !m.hasQuorum():

@@ -62,6 +62,8 @@ func TestStaleObserver(t *testing.T) {
 	voters, observer := newSites().withHistory(20), newSites().withHistory(10)
 	voters.Members = voters.Members[:3]
 	voters.report(0, `holdfast_peer_foreign{To="http://m4.example:2380"} 1`)
+	voters.report(1, `holdfast_peer_foreign{To="http://m4.example:2380"} 1`)
+	voters.Members[1].Details = nil
 	observer.Header.MemberId = 4
 	observer.lose(0, 1, 2)
 	observer.loseLeader(3)

@@ -168,7 +168,7 @@ func (f *Facts) refusal(own member.Member) error {
 	otherVoter := func(m member.Member) bool { return m.ID != own.ID && (!m.Learner || f.Voters.Has(m.ID)) }
 	switch obstacle := d.RecoveryObstacle(f.Settings, f.Answers); {
 	case obstacle != "":
-		return fmt.Errorf("there is nothing to recover here, because %s", obstacle)
+		return fmt.Errorf("the recovery is refused, because %s", obstacle)
 	case !slices.ContainsFunc(d.Members, otherVoter):
 		return errors.New("there is nothing to recover, because this member is the only voter: start it")
 	case !own.In(f.Settings.URLs) && !f.Settings.Moved:
