@@ -1,6 +1,7 @@
 package access
 
 import (
+	"cmp"
 	"context"
 	"iter"
 	"maps"
@@ -169,15 +170,13 @@ func (p *Permit) lose(denial error) error {
 	return p.mu.lost
 }
 
-// Explain returns the reason for the loss of the permit instead of err, which is the result of a
-// handler that has seen its context end.
+// Explain returns the reason for the loss of the permit instead of err, which is the result of a handler. The handler
+// may have seen its context end, or have met the denial itself before the permit was checked.
 func (p *Permit) Explain(err error) error {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if err != nil && p.mu.lost != nil {
-		return p.mu.lost
+	if err == nil {
+		return nil
 	}
-	return err
+	return cmp.Or(p.Check(), err)
 }
 
 // identify returns the caller's identity among users, or an error unless that is an existing user. It does not count as

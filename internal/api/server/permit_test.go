@@ -176,6 +176,23 @@ func TestNothingIsSentAfterTheLoss(t *testing.T) {
 	w.denied("the next value", stream.RecvMsg(&pb.StatusRequest{}), "permission denied")
 }
 
+// A campaign that meets the denial itself, before the periodic check, ends with the same code.
+func TestCampaignEndsWithTheDenial(t *testing.T) {
+	memnet.Virtual(t, func(t *testing.T) {
+		w := newWorld(t, Options{}, permission(authpb.Permission_READWRITE, "a", "b"))
+		w.put("a/1")
+		ctx, ended := w.as("alice"), make(chan error, 1)
+		go func() { ended <- callWithoutReading(ctx, w.server, w.server.byName[campaignMethod]) }()
+		synctest.Wait()
+		w.allowed("the loss", losses["password changed"](w, ""))
+		_, err := w.kv.DeleteRange(w.as("root"), &pb.DeleteRangeRequest{Key: []byte("a/1")})
+		w.allowed("the leader resigns", err)
+		if err := <-ended; !rpcerror.IsDenial(err) {
+			t.Errorf("the campaign ends with %v", err)
+		}
+	})
+}
+
 // expireTokens lets all tokens expire, and gives root a new one.
 func (w *world) expireTokens() {
 	w.t.Helper()
