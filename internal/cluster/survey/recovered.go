@@ -110,8 +110,8 @@ func (d *Directory) foreignPeers(s Settings, withData []Answer) []Answer {
 
 func besideForeign(foreign []Answer) string {
 	return fmt.Sprintf("another cluster answers at %s, as after a restore or a new bootstrap, and clients would "+
-		"write to both (to keep that cluster, move this directory away and start the member; to keep this data, "+
-		"first stop those members and move their data away)", describe(foreign))
+		"write to both (to keep that cluster, move the directories of all members with this data away and start "+
+		"them; to keep this data, first stop those members and move their data away)", describe(foreign))
 }
 
 // NewerCopies returns a sentence for each other member that may have entries whose loss the plan has not accepted. A
