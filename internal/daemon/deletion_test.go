@@ -162,8 +162,11 @@ func TestUpgradeRefusesNoWrite(t *testing.T) {
 		c := startOnGaugedDisks(membertest.NewCluster(t, 1, "--min-free-bytes=1MiB"))
 		m := c.Members[0]
 		client := c.Client(m)
-		if err := putKeys(t, client, rand.NewChaCha8([32]byte{}), 8000, 0); err != nil {
-			t.Fatal(err)
+		noise := rand.NewChaCha8([32]byte{})
+		for range 4 { // their deletion takes 1 MB
+			if err := putKeys(t, client, noise, 2000, 0); err != nil {
+				t.Fatal(err)
+			}
 		}
 		restart := func() {
 			m.Stop()
@@ -187,6 +190,10 @@ func TestUpgradeRefusesNoWrite(t *testing.T) {
 		setRoom(3*reserve, m)
 		if statusFinds(t, client, "no-room-to-delete") {
 			t.Error("status still warns")
+		}
+		// During the alarm, the allowance would admit an update of a key that exists.
+		if _, err := client.Delete(within(t), "key0"); err != nil {
+			t.Fatal(err)
 		}
 		setRoom(tooLittle, m)
 		expectPuts(c, m, 1, rpctypes.ErrNoSpace)

@@ -63,14 +63,19 @@ func newStoreDisk(mem *vfs.MemFS, size int64) *storeDisk {
 func (d *storeDisk) used() (bytes int64) {
 	dirs, _ := d.mem.List("data")
 	for _, dir := range dirs {
-		if !strings.HasPrefix(dir, "store") {
-			continue
+		if strings.HasPrefix(dir, "store") {
+			// The tables of an arriving snapshot lie in a subdirectory. The store then links them, which takes no space.
+			bytes += max(d.usedIn("data/"+dir), d.usedIn("data/"+dir+"/incoming"))
 		}
-		names, _ := d.mem.List("data/" + dir)
-		for _, name := range names {
-			if info, err := d.mem.Stat("data/" + dir + "/" + name); err == nil {
-				bytes += info.Size()
-			}
+	}
+	return bytes
+}
+
+func (d *storeDisk) usedIn(dir string) (bytes int64) {
+	names, _ := d.mem.List(dir)
+	for _, name := range names {
+		if info, err := d.mem.Stat(dir + "/" + name); err == nil {
+			bytes += info.Size()
 		}
 	}
 	return bytes

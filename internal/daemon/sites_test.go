@@ -114,8 +114,9 @@ func changeOf(op holdfastpb.Operation, members ...*membertest.Member) *holdfastp
 func (c *twoSites) plan(m *membertest.Member, choice takeover.Choice) (takeover.Proposal, error) {
 	// A leader that survives steps down after two election timeouts, and is remembered for two more.
 	for deadline := time.Now().Add(4 * m.Config.ElectionTimeout); ; time.Sleep(m.Config.ElectionTimeout) {
+		last := time.Now().After(deadline) // an attempt waits for silent peers, but has the answers from its beginning
 		p, err := c.planOnce(m, choice)
-		if err == nil || !strings.Contains(err.Error(), "try again in") || time.Now().After(deadline) {
+		if err == nil || !strings.Contains(err.Error(), "try again in") || last {
 			return p, err
 		}
 	}

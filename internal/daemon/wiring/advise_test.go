@@ -24,8 +24,12 @@ func TestAdvise(t *testing.T) {
 // TestAdviseAboutTheSystem checks that the advice is never to give up intact data if only the disk
 // is full or the files belong to another user.
 func TestAdviseAboutTheSystem(t *testing.T) {
-	for errno, want := range map[syscall.Errno]string{syscall.ENOSPC: "free up space", syscall.EDQUOT: "free up space", syscall.EACCES: "user", syscall.EMFILE: "limit"} {
+	for errno, want := range map[syscall.Errno]string{
+		syscall.ENOSPC: "free on that disk", syscall.EDQUOT: "free on that disk",
+		syscall.EACCES: "user", syscall.EMFILE: "limit",
+	} {
 		err := withAdvice(fmt.Errorf("open the store d/store-1: %w", &os.PathError{Op: "open", Path: "d/store-1/LOCK", Err: errno}))
+		err = new(Member).explainFullDisk(err) // as Open does
 		if !errors.Is(err, errno) || strings.Contains(err.Error(), "replace") || strings.Contains(err.Error(), "backup") || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v: the advice is: %v", errno, err)
 		}

@@ -64,6 +64,21 @@ func TestMissingRoom(t *testing.T) {
 		"The member at "+o.Members[0].Member.ClientUrls[0]+" needs 7.4 MB more disk space to remove compacted data.")
 }
 
+// A disk without the room for deletions is a finding, and so are the leases that wait for that room.
+func TestNoRoomToDelete(t *testing.T) {
+	t.Parallel()
+	c := model{{id: 1, running: true, index: 10}}
+	o := c.overview(c[0])
+	o.Members[0].Metrics = "holdfast_space_uncovered_bytes 0\nholdfast_leases_postponed 0\n"
+	absent(t, Summarize(o, nil).Findings, "no-room-to-delete", "expiry-postponed")
+	o.Members[0].Metrics = "holdfast_space_uncovered_bytes 7310000\nholdfast_leases_postponed 2\n"
+	found := Summarize(o, nil).Findings
+	expect(t, found, "no-room-to-delete",
+		"The disk of "+o.Members[0].Member.ClientUrls[0]+" has no room to delete all keys: free 7.4 MB there.")
+	expect(t, found, "expiry-postponed",
+		"The end of 2 expired leases is postponed: a member's disk has no room to delete the keys.")
+}
+
 // The advice follows the member's own verdict. A compaction is not advised where only the quota is reached.
 func TestAdviceFollowsVerdict(t *testing.T) {
 	t.Parallel()
