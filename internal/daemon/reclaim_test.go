@@ -64,7 +64,7 @@ func (d *storeDisk) used() (bytes int64) {
 	dirs, _ := d.mem.List("data")
 	for _, dir := range dirs {
 		if strings.HasPrefix(dir, "store") {
-			// The tables of an arriving snapshot lie in a subdirectory. The store then links them, which takes no space.
+			// The tables of an arriving snapshot lie in a subdirectory. Their links in the store take no space.
 			bytes += max(d.usedIn("data/"+dir), d.usedIn("data/"+dir+"/incoming"))
 		}
 	}
