@@ -14,7 +14,8 @@
 //	P1  Growth is refused, or limited to the allowance, before it touches the reserve.
 //	P2  No verdict refuses a deletion, a revocation or a compaction. The expiry of a lease is postponed only if the
 //	    disk lacks what is set aside.
-//	P3  A member whose disk has never had room for what is set aside sets nothing aside. So an upgrade refuses no write.
+//	P3  A member whose disk has never had room for what is set aside sets nothing aside. So an upgrade refuses no
+//	    write.
 //	P4  A member that stops taking entries raises no alarm, and takes entries during every alarm.
 //
 // Use: call Decide whenever a verdict is needed. It is cheap and allocates nothing.
