@@ -11,8 +11,15 @@ import (
 // compareState compares everything that an operation may have changed: keys, leases, users and
 // roles, and the events of the watches.
 func (r *Run) compareState(title string, o Operation) (done bool) {
+	// Holdfast ends a watch stream with its user's access, and etcd does not (docs/compat.md). So no stream stays open
+	// across a change that may end it.
+	if o.changesAuth() {
+		r.watchings.close(identityStream, r.state)
+	}
 	if o.endsReader() && r.state.AuthEnabled {
+		before := r.closeWatches()
 		done, _, _ = r.compare("the run authenticates again after "+o.String(), r.identities.asReader())
+		done = done || r.resumeWatches(before, "watches go on after "+o.String())
 	}
 	look := func(o Operation) (left Answer, ok bool) {
 		o.As = r.state.reader()
@@ -38,14 +45,7 @@ func (r *Run) compareState(title string, o Operation) (done bool) {
 // restart closes the long-lived streams and restarts both systems. Then the users log in again, and
 // the watches continue at the next revision.
 func (r *Run) restart(how Restart) (done bool, err error) {
-	before := r.watchings.streams
-	r.watchings.streams = map[int]*watching{}
-	for _, stream := range before {
-		for _, end := range stream.ends {
-			end.close()
-		}
-	}
-	clear(r.state.Watches)
+	before := r.closeWatches()
 	if err := r.both(func(_ int, s System) error { return s.Restart(how) }); err != nil {
 		return true, fmt.Errorf("seed %d, operation %d: %w", r.Seed, r.index, err)
 	}
@@ -57,6 +57,24 @@ func (r *Run) restart(how Restart) (done bool, err error) {
 			}
 		}
 	}
+	return r.resumeWatches(before, "watches go on after "+how.String()), nil
+}
+
+// closeWatches closes all watch streams, and returns them for resumeWatches.
+func (r *Run) closeWatches() map[int]*watching {
+	before := r.watchings.streams
+	r.watchings.streams = map[int]*watching{}
+	for _, stream := range before {
+		for _, end := range stream.ends {
+			end.close()
+		}
+	}
+	clear(r.state.Watches)
+	return before
+}
+
+// resumeWatches creates the watches of closed streams again, from the next revision on.
+func (r *Run) resumeWatches(before map[int]*watching, title string) (done bool) {
 	for _, number := range slices.Sorted(maps.Keys(before)) {
 		if number == identityStream {
 			continue
@@ -66,12 +84,12 @@ func (r *Run) restart(how Restart) (done bool, err error) {
 			request.WatchId, request.StartRevision = id, max(request.StartRevision, r.state.Revision+1)
 			o := watchOn(number, request)
 			o.As = r.state.reader()
-			if done, _, _ := r.compare("watches go on after "+how.String(), o); done {
-				return true, nil
+			if done, _, _ := r.compare(title, o); done {
+				return true
 			}
 		}
 	}
-	return false, nil
+	return false
 }
 
 // watchEverything opens the reference watch.
