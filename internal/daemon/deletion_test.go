@@ -201,3 +201,34 @@ func TestUpgradeRefusesNoWrite(t *testing.T) {
 		expectPuts(c, m, 1, rpctypes.ErrNoSpace)
 	})
 }
+
+// A member that was left behind catches up only with the keys that it could delete again, also once the others have too
+// little room to do without it. The deletion then succeeds without it, and ends the alarm.
+func TestCatchingUpLeavesRoomForDeletions(t *testing.T) {
+	membertest.Virtual(t, func(t *testing.T) {
+		const room = 2 << 20
+		c := startWithDisks(t)
+		leader, noise := c.Leader(), rand.NewChaCha8([32]byte{})
+		full, client := c.Others(leader)[0], c.Client(leader)
+		setRoom(room, full)
+		for range 12 {
+			if err := putKeys(t, client, noise, 2000, 0); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(time.Second)
+		}
+		setRoom(littleRoom, c.Others(full)...)
+		time.Sleep(30 * time.Second)
+		if v := full.Node().Space.Verdict(); v.SetAside > room || len(leader.Node().Alarms()) == 0 {
+			t.Fatalf("the verdict is %+v, and the alarms are %v", v, leader.Node().Alarms())
+		}
+		if _, err := client.Delete(within(t), "k", clientv3.WithPrefix()); err != nil {
+			t.Fatal(err)
+		}
+		setRoom(ampleRoom, c.Others(full)...)
+		time.Sleep(10 * time.Second)
+		expectPuts(c, leader, 1, nil)
+		setRoom(ampleRoom, full)
+		expectPuts(c, full, 1, nil)
+	})
+}

@@ -30,6 +30,7 @@ type Space struct {
 	storeBytes  atomic.Int64               // while room is ample, it is measured only after a flush
 	entryBytes  atomic.Int64               // see space.Facts
 	exceeded    atomic.Bool                // see space.Facts.QuotaRefused
+	missed      atomic.Bool                // see space.Facts
 	postponed   atomic.Int64               // see SetPostponed
 
 	wanted chan struct{} // holds a token when the flusher must check at once
@@ -62,6 +63,8 @@ func (s *Space) verdictOn(disk *space.Disk) space.Verdict {
 		RanOut:        s.small.ranOut.Load(),
 		RanOutOfQuota: s.small.ranOutOfQuota.Load(),
 
+		SoleVoter:   status.SoleVoter,
+		Missed:      s.missed.Load(),
 		Leading:     status.Leading,
 		Observer:    status.Observer,
 		Untrusted:   n.Trust.atLeast(Wrong),
@@ -123,6 +126,12 @@ func (s *Space) measure(m *machine.Machine) *space.Disk {
 	d.NoInodes = directory.LacksInodes(n.FS, n.Settings.DataDir, space.ReservedInodes)
 	if usage, err := directory.Usage(n.FS, n.Settings.DataDir); err == nil {
 		d.Known, d.Free, d.Manifest = true, int64(usage.AvailBytes), db.ManifestRoom()
+	}
+	if d.Known && !d.Covered { // whether it Covers is decided for good, so the size must be current
+		_ = n.WithStore(func(db *store.DB) error {
+			s.storeBytes.Store(int64(db.Usage()))
+			return nil
+		})
 	}
 	// Asking the store can wait for a sync of its manifest. With more room than this, the memtables fit anyway.
 	if d.Known && d.Free-d.Deletion < int64(4*db.LevelBytes()) {

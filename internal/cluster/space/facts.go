@@ -38,12 +38,14 @@ type Facts struct {
 	RanOut        bool // space has run out here since this member last had no alarm, so nobody raised that by hand
 	RanOutOfQuota bool // the quota was among the causes; a restart forgets that
 
+	SoleVoter   bool
 	Leading     bool
 	Observer    bool
 	Untrusted   bool // its data is wrong, and it waits for a repair
 	Dispensable bool // a majority has ample room without it
 	TurnsAway   bool // it wants its clients to use other members
 	LeftBehind  bool // it does so because the others have gone on without its full disk
+	Missed      bool // it has dropped entries for lack of space, and has not applied an alarm or had space since
 }
 
 // Disk is a measurement of the disk of the data directory. It is not changed once it is published.

@@ -79,7 +79,7 @@ const (
 	// NoEntries follows when those are used up. The majority goes on without this member.
 	NoEntries
 	// EntriesToCatchUp is for a member that was left behind and is needed again. It may have missed more than fits. It
-	// takes at most CatchUpBytes, so that it stays up and can vote.
+	// takes entries that need at most CatchUpBytes with the deletion of their keys, so that it stays up and can vote.
 	EntriesToCatchUp
 )
 
@@ -133,7 +133,7 @@ func (v *Verdict) judgeDisk(f *Facts) {
 	case d == nil:
 		d = &Disk{} // nothing is refused yet, and nothing is spare
 	case d.Known:
-		v.divide(d)
+		v.divide(f)
 	default:
 		v.Spare = math.MaxInt64
 	}
@@ -151,14 +151,22 @@ func (v *Verdict) judgeDisk(f *Facts) {
 		v.Cause = NoLogSegment
 	}
 	v.DiskFull, v.CannotGrow = v.Cause != None, d.NoInodes || f.LogBlocked
-	// The files of two members differ by less, so when equal disks fill together, the first full one raises the alarm.
-	v.Ample = !v.DiskFull && v.Spare > d.Reserve+f.StoreBytes/2
+	v.Ample = !v.DiskFull && f.Disk != nil && (!d.Known || v.Remainder >= f.ampleBytes(d))
 }
 
+// ampleBytes returns the least remainder that is ample. The files of two members differ by less, so when equal disks
+// fill together, the first full one raises the alarm.
+func (f *Facts) ampleBytes(d *Disk) int64 { return 3*d.Reserve + f.StoreBytes/2 + 1 }
+
 // divide sets the space for deletions aside.
-func (v *Verdict) divide(d *Disk) {
+func (v *Verdict) divide(f *Facts) {
+	d := f.Disk
 	needed := d.Deletion + d.Manifest
 	lacking := DiskTarget(d.Reserve) + needed - d.Free
+	// A full member may depend on this disk being ample. An upgrade that ended that would raise the alarm.
+	if ample := f.ampleBytes(d); !d.Covered && !f.SoleVoter && d.Free >= ample {
+		lacking = ample + needed - d.Free
+	}
 	v.Covers = d.Counted && lacking <= 0
 	if d.Covered || v.Covers {
 		v.SetAside = needed
@@ -211,7 +219,7 @@ func (v *Verdict) judgeEntries(f *Facts, excused bool) {
 		v.Entries = NoEntries
 	case excused:
 		v.Entries = MeteredEntries
-	case v.LeftBehind:
+	case v.LeftBehind || v.DiskFull && f.Missed:
 		v.Entries = EntriesToCatchUp
 	}
 	if f.Observer || excused && !f.Alarmed && !f.Leading {

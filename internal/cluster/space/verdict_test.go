@@ -68,10 +68,12 @@ func TestVerdicts(t *testing.T) {
 		{"before the first measurement", 0, func(f *Facts) { f.Disk = nil }, ""},
 		{"the free space is unknown", 0, func(f *Facts) { f.Disk.Known = false }, "ample"},
 
+		{"an upgrade keeps a disk ample", 160, func(f *Facts) { f.Disk.Covered = false }, "ample exempt uncovered-8"},
+		{"an upgrade with ample room", 169, func(f *Facts) { f.Disk.Covered = false }, "ample"},
 		{"an upgrade", 60, func(f *Facts) { f.Disk.Covered = false }, "exempt uncovered-58 expiry-57"},
 		{"an upgrade with a full disk", 15, func(f *Facts) { f.Disk.Covered = false },
 			full + " exempt missing-3 uncovered-103 expiry-12"},
-		{"an upgrade with room", 118, func(f *Facts) { f.Disk.Covered = false }, "urgent"},
+		{"an upgrade with room", 118, func(f *Facts) { f.Disk.Covered, f.SoleVoter = false, true }, "urgent"},
 		{"an upgrade before the count", 118, func(f *Facts) { f.Disk.Covered, f.Disk.Counted = false, false },
 			"ample expiry-115"},
 
@@ -90,6 +92,8 @@ func TestVerdicts(t *testing.T) {
 			"lacks-disk offers metered excused urgent missing-98 uncovered-98 expiry-17"},
 		{"needed again", 115, func(f *Facts) { f.TurnsAway, f.LeftBehind = true, true },
 			"lacks-disk refuses-clients refuses-all offers no-small catches-up alarm urgent missing-3"},
+		{"and healthy again", 115, func(f *Facts) { f.Missed = true },
+			"lacks-disk refuses-clients refuses-all offers catches-up alarm urgent missing-3"},
 		{"a full observer", 115, func(f *Facts) { f.Observer, f.Dispensable = true, true },
 			"lacks-disk offers metered barred urgent missing-3"},
 		{"full with wrong data", 115, func(f *Facts) { f.Untrusted = true },
@@ -146,6 +150,8 @@ func brokenInvariant(f Facts) string {
 		return "P2"
 	case !d.Covered && v.RefusesClients && !Decide(&f).RefusesClients:
 		return "P3"
+	case !d.Covered && !f.SoleVoter && !v.Ample && Decide(&f).Ample:
+		return "P3, for the others"
 	case v.Entries == NoEntries && v.Alarm == AlarmNeeded, f.Alarmed && v.Entries != AllEntries:
 		return "P4"
 	case (v.Cause != None) != (v.Reason() != ""), v.Alarm == AlarmNeeded && v.Cause == None:
