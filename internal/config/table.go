@@ -222,7 +222,7 @@ func (c *Config) authSettings() []Setting {
 		number(&c.BcryptCost, "bcrypt-cost", "10").between(4, 31).
 			help("The cost of hashing a password. Each step doubles it."),
 		number(&c.AuthTokenTTL, "auth-token-ttl", "300").between(0, 1_000_000_000).
-			help("How many seconds a simple token lives after its last use. " +
+			help("How many seconds a simple token lives after its last use. "+
 				"A lower value also applies to the tokens that exist."),
 	)
 }
