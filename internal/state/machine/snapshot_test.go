@@ -79,6 +79,10 @@ func TestSnapshotInTheMiddle(t *testing.T) {
 	taken := 0
 	for n, m := range moments {
 		second := openHarness(t, m.fs, mo, Options{})
+		// A snapshot has no local records, so its receiver counts the keys again.
+		if err := second.CountKeys(func() error { return nil }); err != nil {
+			t.Fatal(err)
+		}
 		if second.cursor != nil {
 			taken++
 			if m.whole {
