@@ -54,6 +54,9 @@ func refused(err error) bool {
 
 // ask sends the request. note copies the answer into the operation.
 func ask(ctx context.Context, c *clientv3.Client, o *check.Operation) (note func(), err error) {
+	// clientv3 repeats a grant or revocation whose connection broke. The refusal of the second attempt would hide that
+	// the first one took effect. The plain client sends each request once.
+	leases := pb.NewLeaseClient(c.ActiveConnection())
 	switch {
 	case o.Range != nil, o.Put != nil, o.Delete != nil:
 		r, err := c.Do(ctx, simple(check.TxnOp{Range: o.Range, Put: o.Put, Delete: o.Delete}))
@@ -83,13 +86,13 @@ func ask(ctx context.Context, c *clientv3.Client, o *check.Operation) (note func
 		}
 		return func() { o.Compact.Result = &check.CompactResult{Revision: ident.Revision(r.Header.Revision)} }, nil
 	case o.Grant != nil:
-		r, err := pb.NewLeaseClient(c.ActiveConnection()).LeaseGrant(ctx, &pb.LeaseGrantRequest{ID: int64(o.Grant.ID), TTL: o.Grant.TTL})
+		r, err := leases.LeaseGrant(ctx, &pb.LeaseGrantRequest{ID: int64(o.Grant.ID), TTL: o.Grant.TTL})
 		if err != nil {
 			return nil, err
 		}
 		return func() { o.Grant.Result = &check.GrantResult{Revision: ident.Revision(r.Header.Revision), TTL: r.TTL} }, nil
 	case o.Revoke != nil:
-		r, err := c.Revoke(ctx, clientv3.LeaseID(o.Revoke.ID))
+		r, err := leases.LeaseRevoke(ctx, &pb.LeaseRevokeRequest{ID: int64(o.Revoke.ID)})
 		if err != nil {
 			return nil, err
 		}
