@@ -64,6 +64,9 @@ func statusFinds(t *testing.T, client *clientv3.Client, id string) bool {
 // On a disk that keys have filled, one request deletes them all, however often the power fails meanwhile. The files
 // never exceed the disk, and a compaction then ends the alarm.
 func TestDeletionOfAllKeysFits(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it deletes a disk full of keys four times")
+	}
 	for _, length := range []int{30, 400} {
 		membertest.RunVirtual(t, fmt.Sprint("length ", length), func(t *testing.T) {
 			m, noise := startTight(t), rand.NewChaCha8([32]byte{})

@@ -59,6 +59,9 @@ func interruptedDeletion(t *testing.T) *vfs.MemFS {
 // engine blocks it. It needs real time, because a failed store leaves goroutines behind.
 func TestStartDoesNotWaitForEver(t *testing.T) {
 	t.Parallel()
+	if testing.Short() {
+		t.Skip("each start must write more than the memtables hold")
+	}
 	interrupted := interruptedDeletion(t)
 	// tablesMeet returns a copy of that disk on which each write to a table calls do.
 	tablesMeet := func(do func() error) (*vfs.MemFS, daemon.Options) {

@@ -77,9 +77,11 @@ func putZeros(t *testing.T, f *appliedNode, key string, size int) {
 // exceeds jsonapi.MaxChunkBytes (jsonapi.G5). Afterwards no memory is held.
 func TestJSONMessageIsOneChunk(t *testing.T) {
 	const fullChunk = jsonapi.MaxChunkBytes / 4 * 3 // the value whose base64 fills a chunk
-	for _, size := range []int{
-		3000, largeBytes - 1000, largeBytes + 1000, fullChunk - 1000, fullChunk + 1000, jsonapi.MaxChunkBytes + 1000,
-	} {
+	sizes := []int{3000, largeBytes - 1000, largeBytes + 1000}
+	if !testing.Short() {
+		sizes = append(sizes, fullChunk-1000, fullChunk+1000, jsonapi.MaxChunkBytes+1000)
+	}
+	for _, size := range sizes {
 		f := newAppliedNode(t)
 		s, address := serveJSON(t, f, Options{})
 		putZeros(t, f, "k", size)
@@ -130,6 +132,9 @@ func awaitChunksFree(t *testing.T, s *Server) {
 // An unread message holds its part of the memory for chunks, and its client keeps the connection. Meanwhile another
 // large message comes in pieces, and an ordinary one as one chunk.
 func TestUnreadJSONMessages(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it encodes two messages of 15 MB")
+	}
 	f := newAppliedNode(t)
 	f.machine = openMachineWith(t, mvcc.Options{Budgets: mvcc.NewBudgets(2 * largeChunk)})
 	s, address := serveJSON(t, f, Options{})
