@@ -138,9 +138,12 @@ func TestSeedsIntegration(t *testing.T) {
 		}
 	}
 	// A seed does not decide everything (see the package comment), so about one trace in twenty differs, also on a
-	// busy machine. If most differ, a member has a new source of chance, and a failed seed may not fail again.
-	if same, other := counts["same traces"], counts["other traces"]; same <= other {
-		t.Errorf("only %d of %d seeds had the same trace twice; TestSeed with -events writes both", same, same+other)
+	// busy machine. If more than one in five differs, a member has a new source of chance, and a failed seed may not
+	// fail again.
+	same, compared := counts["same traces"], counts["same traces"]+counts["other traces"]
+	t.Logf("%d of %d seeds had the same trace twice", same, compared)
+	if compared == 0 || same*100 < compared*80 {
+		t.Error("fewer than 80 % of the seeds repeat their trace; TestSeed with -events writes both")
 	}
 }
 
