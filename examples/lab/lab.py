@@ -2,7 +2,7 @@
 """The lab: a registry of logged-in users, kept in a Holdfast (or etcd) cluster.
 
     ./lab.py [--endpoint 127.0.0.1:2379] [--cacert FILE] [--cert FILE --key FILE]
-             [--user NAME --password PASSWORD]
+             [--user NAME --password PASSWORD] [--credentials FILE] [--prefix PREFIX]
 
 Each task does one thing to the registry, prints what it sees and checks it. The
 program ends with 0 if everything was as README.md tells it, and with 1 and a
@@ -12,10 +12,13 @@ It needs the etcd3 package, version 0.12 (Debian: python3-etcd3).
 """
 
 import argparse
+import base64
+import json
 import os
 import pathlib
 import queue
 import sys
+import tempfile
 import threading
 import time
 import types
@@ -24,6 +27,7 @@ import etcd3
 import grpc
 import tenacity
 
+ROOT = ''                     # begins every key; use_prefix sets it
 REGISTRY = '/logged_users'
 USERS = REGISTRY + '/'        # followed by a name; the value is a host
 ERRORS = '/tmp/errors'        # a key like any other, not a file
@@ -34,6 +38,15 @@ PRINTER = 'printer'           # a lock; the client keeps it under /locks/printer
 TIMEOUT = 5  # seconds to wait for an answer
 TTL = 2      # seconds that a lease lives without being refreshed
 SOON = 5     # seconds after its end by which a lease must be gone
+
+
+def use_prefix(prefix):
+    """Moves all keys below prefix. The client makes the keys of locks, so it must know too."""
+    global ROOT, REGISTRY, USERS, ERRORS, NOTICE, RESERVED
+    ROOT = prefix.removesuffix('/')
+    REGISTRY, USERS, ERRORS, NOTICE, RESERVED = (
+        ROOT + key for key in (REGISTRY, USERS, ERRORS, NOTICE, RESERVED))
+    etcd3.Lock.lock_prefix = ROOT + '/locks/'
 
 
 # Two things that the client needs on a Debian of today; neither is the server's affair.
@@ -98,14 +111,14 @@ def task1(etcd, users, connect):
     etcd.delete(NOTICE)
     etcd.put(NOTICE, 'The lab opens at nine.')
     value, meta = etcd.get(NOTICE)
-    print(f'  {meta.key.decode()} says {value.decode()!r}, version {meta.version}')
+    print(f'  {meta.key.decode().removeprefix(ROOT)} says {value.decode()!r}, version {meta.version}')
     check('the value', value.decode(), 'The lab opens at nine.')
     check('the key', meta.key.decode(), NOTICE)
     check('the version of a new key', meta.version, 1)
 
     etcd.put(NOTICE, 'The lab opens at ten.')
     value, meta = etcd.get(NOTICE)
-    print(f'  {meta.key.decode()} says {value.decode()!r}, version {meta.version}')
+    print(f'  {meta.key.decode().removeprefix(ROOT)} says {value.decode()!r}, version {meta.version}')
     check('the value', value.decode(), 'The lab opens at ten.')
     check('the version after a second put', meta.version, 2)
     check('created before it was changed',
@@ -115,13 +128,11 @@ def task1(etcd, users, connect):
 def task2(etcd, users, connect):
     """Register the users, one put each"""
     log_everyone_out(etcd)
-    first = last = None
-    for name, host in users:
-        last = etcd.put(USERS + name, host).header.revision
-        first = first or last
-    print(f'  {len(users)} users took {last - first + 1} revisions')
+    # The revisions have gaps if other clients write meanwhile.
+    revisions = [etcd.put(USERS + name, host).header.revision for name, host in users]
+    print(f'  {len(users)} users took {len(set(revisions))} revisions')
     check('the number of users', len(users), 19)
-    check('the number of revisions', last - first + 1, 19)
+    check('each put has a higher revision', revisions, sorted(set(revisions)))
 
 
 def task3(etcd, users, connect):
@@ -157,7 +168,7 @@ def task4(etcd, users, connect):
     done, _ = register()
     error, _ = etcd.get(ERRORS)
     print(f'  the second time: {"registered" if done else "refused"}, '
-          f'and {ERRORS} says {error.decode()!r}')
+          f'and {ERRORS.removeprefix(ROOT)} says {error.decode()!r}')
     check('the second registration succeeds', done, False)
     check('the noted error', error.decode(), 'the registry is open already')
     revisions = {meta.mod_revision for _, meta in etcd.get_prefix(USERS)}
@@ -169,7 +180,7 @@ def task5(etcd, users, connect):
     host, meta = etcd.get(USERS + 'Rafał')
     show(pairs_of([(host, meta)]))
     check("Rafał's host", host.decode(), dict(users)['Rafał'])
-    check('the bytes of his key', meta.key, b'/logged_users/Rafa\xc5\x82')
+    check('the bytes of his key', meta.key, ROOT.encode() + b'/logged_users/Rafa\xc5\x82')
     print(f'  Zenon is {"logged in" if etcd.get(USERS + "Zenon")[0] else "not logged in"}')
     check('Zenon', etcd.get(USERS + 'Zenon'), (None, None))
 
@@ -257,7 +268,7 @@ def task9(etcd, users, connect):
 
 def task10(etcd, users, connect):
     """Let one at a time use the printer"""
-    etcd.delete_prefix('/locks/' + PRINTER)
+    etcd.delete_prefix(etcd3.Lock.lock_prefix + PRINTER)
     with connect() as hers:
         adam = etcd.lock(PRINTER, ttl=60)
         barbara = hers.lock(PRINTER, ttl=TTL)
@@ -344,11 +355,31 @@ def connect_to(options):
                         user=options.user, password=options.password)
 
 
-def main():
+def read_credentials(options, directory):
+    """Takes from the credentials file what the command line does not give.
+
+    The client reads the CA only from a file, so that is written to directory.
+    """
+    with open(options.credentials, 'rb') as file:
+        document = json.loads(file.read(1 << 20))  # it detects UTF-16 and byte-order marks
+    connection = document['connection']['grpc']
+    host = connection['hosts'][0]
+    options.endpoint = options.endpoint or f'{host["hostname"]}:{host["port"]}'
+    if options.user is None:
+        options.user = connection['authentication']['username']
+        options.password = options.password or connection['authentication'].get('password')
+    if not options.cacert and 'certificate' in connection:
+        options.cacert = os.path.join(directory, 'ca.crt')
+        pathlib.Path(options.cacert).write_bytes(
+            base64.b64decode(connection['certificate']['certificate_base64']))
+    if options.prefix is None:
+        options.prefix = document.get('tenant', {}).get('prefix')
+
+
+def main(directory):
     sys.stdout.reconfigure(encoding='utf-8')
     parser = argparse.ArgumentParser(description='The lab, in Python.')
     parser.add_argument('--endpoint', metavar='HOST:PORT',
-                        default=os.environ.get('ETCD_ENDPOINT') or '127.0.0.1:2379',
                         help='a member of the cluster (default: ETCD_ENDPOINT, '
                              'or else 127.0.0.1:2379)')
     parser.add_argument('--cacert', metavar='FILE',
@@ -358,7 +389,19 @@ def main():
     parser.add_argument('--key', metavar='FILE', help='its key')
     parser.add_argument('--user', metavar='NAME', help='who asks; needs --cacert')
     parser.add_argument('--password', help='the password of --user')
+    parser.add_argument('--credentials', metavar='FILE',
+                        help='JSON with the endpoint, the CA, the login and the prefix; '
+                             'other options override its parts')
+    parser.add_argument('--prefix', help='what all keys begin with, such as /alice/')
     options = parser.parse_args()
+    if options.credentials is not None:
+        try:
+            read_credentials(options, directory)
+        except (OSError, ValueError, LookupError, TypeError, AttributeError) as e:
+            cause = f'it lacks the field {e}' if isinstance(e, KeyError) else e
+            parser.error(f'{options.credentials} is not a credentials file: {cause}')
+    options.endpoint = options.endpoint or os.environ.get('ETCD_ENDPOINT') or '127.0.0.1:2379'
+    use_prefix(options.prefix or '')
     if bool(options.cert) != bool(options.key) or options.cert and not options.cacert:
         parser.error('--cert and --key go together, and need --cacert')
     if (options.user is None) != (options.password is None) or options.user and not options.cacert:
@@ -377,6 +420,10 @@ def main():
         print(f'Not as told: {e}.', file=sys.stderr)
         return 1
     except (etcd3.exceptions.Etcd3Exception, grpc.RpcError) as e:
+        if isinstance(e, grpc.Call) and e.code() == grpc.StatusCode.PERMISSION_DENIED:
+            print(f'The request failed: {e.details()}. If you may use only some keys, '
+                  'give their beginning with --prefix.', file=sys.stderr)
+            return 1
         print(f'The request to the member at {options.endpoint} failed: '
               f'{str(e) or type(e).__name__}. If none runs there, start one with '
               '"holdfast", or name another with --endpoint.',
@@ -387,4 +434,5 @@ def main():
 
 
 if __name__ == '__main__':
-    sys.exit(main())
+    with tempfile.TemporaryDirectory() as scratch:
+        sys.exit(main(scratch))

@@ -1,7 +1,8 @@
 // Command lab is a small story about a registry of logged-in users, kept in a Holdfast (or etcd) cluster: see
 // README.md. lab.py beside it tells the same story in Python, and prints the same.
 //
-//	go run ./examples/lab [--endpoint 127.0.0.1:2379] [--cacert FILE] [--cert FILE --key FILE] [--user NAME --password PASSWORD]
+//	go run ./examples/lab [--endpoint 127.0.0.1:2379] [--cacert FILE] [--cert FILE --key FILE]
+//		[--user NAME --password PASSWORD] [--credentials FILE] [--prefix PREFIX]
 //
 // Each task does one thing to the registry, prints what it sees and checks it. The program ends with 0 if
 // everything was as told, and with 1 and a sentence if not.
@@ -19,6 +20,7 @@ import (
 	"strings"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
@@ -37,6 +39,11 @@ func run(args []string, stdout, stderr io.Writer) int {
 		return 2
 	}
 	failed := func(err error) int {
+		if errors.Is(err, rpctypes.ErrPermissionDenied) {
+			fmt.Fprintf(stderr, "The request failed: %v. If you may use only some keys, "+
+				"give their beginning with --prefix.\n", err)
+			return 1
+		}
 		fmt.Fprintf(stderr, "The request to the member at %s failed: %v. If none runs there, start one with \"holdfast\", or name another with --endpoint.\n", o.endpoint, err)
 		return 1
 	}

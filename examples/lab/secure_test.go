@@ -1,8 +1,10 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"crypto/tls"
+	"os"
 	"strings"
 	"testing"
 	"time"
@@ -10,6 +12,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
+	"holdfast/internal/cli/credfile"
 	"holdfast/internal/testkit/servertest"
 )
 
@@ -30,11 +33,56 @@ func TestLabUsersIntegration(t *testing.T) {
 	t.Parallel()
 	c := newCertificates(t)
 	s := startSecure(t, c)
-	enableUsers(t, s)
+	enableUsers(t, s, "/")
 	with := []string{"--endpoint", s.address, "--cacert", c.cacert}
 	tellEverywhere(t, append(with, "--user", "student", "--password", "swordfish")...)
 	turnedAway(t, append(with, "--user", "student", "--password", "herring")...)
 	turnedAway(t, with...)
+}
+
+// TestLabCredentialsIntegration runs the lab from a credentials file, as a user who may use only a prefix, while
+// another client writes. The file is saved as on Windows.
+func TestLabCredentialsIntegration(t *testing.T) {
+	t.Parallel()
+	c := newCertificates(t)
+	s := startSecure(t, c)
+	enableUsers(t, s, "/student/")
+	ca, err := os.ReadFile(c.cacert)
+	if err != nil {
+		t.Fatal(err)
+	}
+	file := credfile.File{Addresses: []string{s.address}, TLS: true, CA: ca, User: "student", Password: "swordfish",
+		Prefix: "/student/"}
+	text, err := file.Encode()
+	if err != nil {
+		t.Fatal(err)
+	}
+	text = append([]byte("\ufeff"), bytes.ReplaceAll(text, []byte("\n"), []byte("\r\n"))...)
+	with := "--credentials=" + servertest.WriteFile(t, t.TempDir(), "student.json", text)
+	neighbour, err := clientv3.New(clientv3.Config{Endpoints: []string{s.address}, TLS: s.tls, Logger: zap.NewNop(),
+		Username: "root", Password: "secret"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer neighbour.Close()
+	go func() {
+		for range time.Tick(5 * time.Millisecond) {
+			if _, err := neighbour.Put(t.Context(), "/neighbour", ""); err != nil {
+				return
+			}
+		}
+	}()
+	tellEverywhere(t, with)
+
+	empty := "--credentials=" + servertest.WriteFile(t, t.TempDir(), "empty.json", []byte("{}"))
+	for language, tell := range languages {
+		if got := tell(t, with, "--prefix=/other/"); got.code != 1 || !strings.Contains(got.stderr, "with --prefix") {
+			t.Errorf("%s, with another prefix: %+v", language, got)
+		}
+		if got := tell(t, empty); got.code != 2 || !strings.Contains(got.stderr, "it lacks the field") {
+			t.Errorf("%s, with an empty file: %+v", language, got)
+		}
+	}
 }
 
 // turnedAway holds that the story cannot be told with these options.
@@ -50,8 +98,8 @@ func turnedAway(t *testing.T, args ...string) {
 	}
 }
 
-// enableUsers makes root and a student, whose role reaches what begins with a slash, and switches authentication on.
-func enableUsers(t *testing.T, s secure) {
+// enableUsers makes root and a student, whose role reaches a prefix, and switches authentication on.
+func enableUsers(t *testing.T, s secure, prefix string) {
 	t.Helper()
 	etcd, err := clientv3.New(clientv3.Config{Endpoints: []string{s.address}, TLS: s.tls, Logger: zap.NewNop()})
 	if err != nil {
@@ -70,7 +118,8 @@ func enableUsers(t *testing.T, s secure) {
 	must(etcd.UserAdd(ctx, "root", "secret"))
 	must(etcd.UserGrantRole(ctx, "root", "root"))
 	must(etcd.RoleAdd(ctx, "lab"))
-	must(etcd.RoleGrantPermission(ctx, "lab", "/", "0", clientv3.PermissionType(clientv3.PermReadWrite)))
+	readWrite := clientv3.PermissionType(clientv3.PermReadWrite)
+	must(etcd.RoleGrantPermission(ctx, "lab", prefix, clientv3.GetPrefixRangeEnd(prefix), readWrite))
 	must(etcd.UserAdd(ctx, "student", "swordfish"))
 	must(etcd.UserGrantRole(ctx, "student", "lab"))
 	must(etcd.AuthEnable(ctx))

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"slices"
 	"strings"
 
@@ -66,18 +65,19 @@ func (l *lab) register() error {
 	if err := l.logEveryoneOut(); err != nil {
 		return err
 	}
-	var first, last int64
+	var revisions []int64 // with gaps, if other clients write meanwhile
 	for _, u := range l.users {
 		rev, err := l.put(usersPrefix+u.name, u.host)
 		if err != nil {
 			return err
 		}
-		first, last = cmp.Or(first, rev), rev
+		revisions = append(revisions, rev)
 	}
-	l.printf("%d users took %d revisions", len(l.users), last-first+1)
+	distinct := slices.Compact(slices.Sorted(slices.Values(revisions)))
+	l.printf("%d users took %d revisions", len(l.users), len(distinct))
 	return checks(
 		check("the number of users", len(l.users), 19),
-		check("the number of revisions", last-first+1, 19),
+		check("each put has a higher revision", revisions, distinct),
 	)
 }
 

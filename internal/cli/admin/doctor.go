@@ -37,7 +37,7 @@ func doctorCommand() *cobra.Command {
 		if dataDir == "" && cmd.Flags().Changed("data-dir") {
 			return cmdline.BadArguments("--data-dir is empty: specify a directory, or leave it out to check a cluster")
 		}
-		if dataDir != "" && cmd.Flags().Changed("endpoints") {
+		if dataDir != "" && connect.HasEndpoints(cmd) {
 			return cmdline.BadArguments("doctor checks a cluster or a data directory: give --endpoints or --data-dir, not both")
 		}
 		if dataDir == "" && cmd.Flags().Changed("encryption-key") {

@@ -83,7 +83,7 @@ func (o *eventsOptions) run(cmd *cobra.Command, f *connect.Program) error {
 	if err != nil {
 		return err
 	}
-	if len(o.dirs) > 0 && cmd.Flags().Changed("endpoints") {
+	if len(o.dirs) > 0 && connect.HasEndpoints(cmd) {
 		return cmdline.BadArguments("--data-dir and --endpoints cannot be combined")
 	}
 	var to *connect.Connector

@@ -7,6 +7,7 @@
 //	C2  A setting is taken from its flag, else from HOLDFASTCTL_<NAME>, else from ETCDCTL_<NAME>, else from the
 //	    current context, else it has its default. An empty variable counts as absent. If a flag or variable gives
 //	    endpoints, the current context is ignored whole. The flag --context replaces the variables for the connection.
+//	    So does --credentials. A credentials file gives endpoints, CA and login, unless another setting does.
 //	C3  A command with invalid arguments, or with a format that cannot show its reply, fails before
 //	    anything is sent.
 //	C4  All input and output uses the streams of the cobra command, so tests can run commands in-process.

@@ -15,7 +15,9 @@ func optionsCommand(f *connect.Program) *cobra.Command {
 		Annotations: map[string]string{cmdline.LocalAnnotation: "true"},
 		RunE: cmdline.Action(func(cmd *cobra.Command, args []string) error {
 			flags := connect.ClientFlags()
-			flags.Lookup("context").Hidden = !terminal.IsHoldfast(cmd)
+			for _, name := range connect.OwnFlagNames {
+				flags.Lookup(name).Hidden = !terminal.IsHoldfast(cmd)
+			}
 			s := &terminal.Writer{Out: cmd.OutOrStdout()}
 			s.Printf("The following options can be passed to any command:\n\n%s", terminal.Multiline(flags.FlagUsages()))
 			if terminal.IsHoldfast(cmd) {

@@ -1,6 +1,7 @@
 package connect
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -56,19 +57,23 @@ func (f *Program) Connector(cmd *cobra.Command) (*Connector, error) {
 	case os.Getenv("ETCD_CLIENT_DEBUG") == "":
 		c.Log = &LastError{}
 	}
-	for _, file := range []struct{ name, value string }{{"cert", g.cert}, {"key", g.key}, {"cacert", g.CACert}, {"secret-file", g.secretFile}} {
-		if file.value == "" && cmd.Flags().Changed(file.name) {
-			return nil, cmdline.BadArguments("empty string is passed to --%s option", file.name)
+	for _, name := range fileFlagNames {
+		if cmd.Flags().Changed(name) && cmd.Flag(name).Value.String() == "" {
+			return nil, cmdline.BadArguments("empty string is passed to --%s option", name)
 		}
+	}
+	file, err := g.applyCredentials(cmd)
+	if err != nil {
+		return nil, err
 	}
 	endpoints, err := g.discover(stderr)
 	if err != nil {
 		return nil, cmdline.WithExitCode(cmdline.ExitFailed, err)
 	}
-	if c.Diagnoses {
+	if c.Diagnoses && g.credentials == "" {
 		g.useServiceSecret(endpoints)
 	}
-	auth, err := g.Auth(cmd.InOrStdin(), stderr)
+	auth, err := g.Auth(cmp.Or(g.User, file.User), cmd.InOrStdin(), stderr)
 	if err != nil {
 		return nil, cmdline.WithExitCode(cmdline.ExitFailed, err)
 	}
@@ -82,7 +87,7 @@ func (f *Program) Connector(cmd *cobra.Command) (*Connector, error) {
 		Secure: &clientv3.SecureConfig{
 			Cert:               g.cert,
 			Key:                g.key,
-			Cacert:             tlsconf.WithSecret(g.CACert, g.secretFile),
+			Cacert:             tlsconf.Trust{CAFile: g.CACert, SecretFile: g.secretFile, PEM: file.CA}.Cacert(),
 			InsecureTransport:  g.insecureTransport,
 			InsecureSkipVerify: g.insecureSkipTLS,
 		},
@@ -185,17 +190,17 @@ func withPort(endpoint string) string {
 	return scheme + net.JoinHostPort(host, "2379")
 }
 
-// Auth returns the credentials to log in, or nil for none. A token has precedence over a user.
-func (g *Globals) Auth(stdin io.Reader, stderr io.Writer) (*clientv3.AuthConfig, error) {
+// Auth returns the credentials to log in, or nil for none. user is name[:password]. A token has precedence over it.
+func (g *Globals) Auth(user string, stdin io.Reader, stderr io.Writer) (*clientv3.AuthConfig, error) {
 	switch {
 	case g.token != "":
 		return &clientv3.AuthConfig{Token: g.token}, nil
-	case g.User == "":
+	case user == "":
 		return nil, nil
 	case g.Password != "":
-		return &clientv3.AuthConfig{Username: g.User, Password: g.Password}, nil
+		return &clientv3.AuthConfig{Username: user, Password: g.Password}, nil
 	}
-	name, password, given := strings.Cut(g.User, ":")
+	name, password, given := strings.Cut(user, ":")
 	if !given {
 		var err error
 		if password, err = AskPassword(stdin, stderr); err != nil {

@@ -9,7 +9,11 @@ import (
 
 // connectionFlagNames are the client's flags that describe how to reach a cluster. They do not include secrets. A
 // command that is printed for the user takes those from the environment or asks for them.
-var connectionFlagNames = []string{"endpoints", "discovery-srv", "discovery-srv-name", "insecure-discovery", "insecure-transport", "insecure-skip-tls-verify", "cacert", "cert", "key", "secret-file"}
+var connectionFlagNames = append([]string{"endpoints", "discovery-srv", "discovery-srv-name", "insecure-discovery",
+	"insecure-transport", "insecure-skip-tls-verify"}, fileFlagNames...)
+
+// fileFlagNames are those of them that name a file.
+var fileFlagNames = []string{"cacert", "cert", "key", "secret-file", "credentials"}
 
 // ConnectionFlags returns the given flags of cmd that describe how to reach its cluster.
 func (g *Globals) ConnectionFlags(cmd *cobra.Command) (flags []string) {

@@ -115,20 +115,25 @@ func editContexts(edit func(*contexts) error) error {
 }
 
 // ApplySettings fills the flags that the command line leaves unset, first from environment variables and then
-// from a saved context (a named set of connection flags). An explicit --context overrides the variables for
-// the connection. Without it, a given endpoint or data directory disables the context.
+// from a saved context (a named set of connection flags). An explicit --context or --credentials overrides the
+// variables for the connection. Without --context, a given endpoint or data directory disables the context.
 func (g *Globals) ApplySettings(cmd *cobra.Command) error {
 	flags := cmd.Flags()
 	named := flags.Changed("context")
-	g.namesCluster = named || flags.Changed("endpoints") || flags.Changed("discovery-srv")
+	g.namesCluster = named || HasEndpoints(cmd) || flags.Changed("discovery-srv")
 	var ignored []string
-	if named { // the variables are for another cluster; only a password is usually kept out of a context
+	switch {
+	case named && flags.Changed("credentials"):
+		return cmdline.BadArguments("--context and --credentials each name a cluster and a login: give one of them")
+	case named: // the variables are for another cluster; only a password is usually kept out of a context
 		ignored = slices.DeleteFunc(slices.Clone(contextFlagNames), func(name string) bool { return name == "password" })
+	case flags.Changed("credentials"):
+		ignored = contextFlagNames
 	}
 	if err := ApplyEnvironment(cmd, ignored...); err != nil || flags.Lookup("context") == nil {
 		return err
 	}
-	if !named && (flags.Changed("endpoints") || flags.Changed("discovery-srv") || flags.Changed("data-dir")) {
+	if !named && (HasEndpoints(cmd) || flags.Changed("discovery-srv") || flags.Changed("data-dir")) {
 		g.Context = ""
 		return nil
 	}
@@ -142,6 +147,7 @@ func (g *Globals) ApplySettings(cmd *cobra.Command) error {
 		}
 	}
 	saved, err := all.find(g.Context)
+	g.contextHasEndpoints = saved["endpoints"] != ""
 	for name, value := range saved {
 		// Another user has another password, and given endpoints replace those from DNS.
 		overridden := flags.Changed(name) || (name == "password" || name == "auth-jwt-token") && flags.Changed("user") ||
@@ -162,7 +168,7 @@ func warnIfOverridden(cmd *cobra.Command) {
 	if err != nil || all.Current == "" || !terminal.IsHoldfast(cmd) {
 		return
 	}
-	for _, flag := range []string{"discovery-srv", "endpoints", "context"} {
+	for _, flag := range []string{"discovery-srv", "endpoints", "credentials", "context"} {
 		name, value := envVariable(flag)
 		if value != "" && (flag != "context" || value != all.Current) {
 			cmdline.Warn(cmd, "%s=%s is in effect, not the current context %s. Unset the variable, or add --context=%[3]s.",
@@ -250,7 +256,7 @@ func saveContext(cmd *cobra.Command, all *contexts, name string) (err error) {
 	saved := map[string]string{}
 	cmd.Flags().Visit(func(f *pflag.Flag) {
 		value := flagText(f)
-		if slices.Contains([]string{"cacert", "cert", "key", "secret-file"}, f.Name) && err == nil {
+		if slices.Contains(fileFlagNames, f.Name) && err == nil {
 			if _, err = os.Stat(value); err == nil {
 				value, err = filepath.Abs(value)
 			}
@@ -258,8 +264,8 @@ func saveContext(cmd *cobra.Command, all *contexts, name string) (err error) {
 		saved[f.Name] = value
 	})
 	delete(saved, "write-out") // it is for this command only
-	if err == nil && saved["endpoints"]+saved["discovery-srv"] == "" {
-		return cmdline.BadArguments("a context needs --endpoints or --discovery-srv")
+	if err == nil && saved["endpoints"]+saved["discovery-srv"]+saved["credentials"] == "" {
+		return cmdline.BadArguments("a context needs --endpoints, --discovery-srv or --credentials")
 	}
 	all.Saved[name] = saved
 	return err
@@ -279,8 +285,8 @@ func listContexts(cmd *cobra.Command, _ []string) error {
 			current = "*"
 		}
 		user, _, _ := strings.Cut(flags["user"], ":")
-		endpoints := cmp.Or(flags["discovery-srv"], flags["endpoints"])
-		identity := cmp.Or(user, flags["cert"], flags["secret-file"])
+		endpoints := cmp.Or(flags["discovery-srv"], flags["endpoints"], flags["credentials"])
+		identity := cmp.Or(user, flags["credentials"], flags["cert"], flags["secret-file"])
 		rows = append(rows, []string{current, name, endpoints, identity})
 		list = append(list, output.Object{"name": name, "endpoints": endpoints, "identity": identity})
 	}

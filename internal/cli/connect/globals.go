@@ -15,7 +15,10 @@ import (
 type Globals struct {
 	endpoints    []string
 	Context      string // after ApplySettings, the one that is in use
-	namesCluster bool   // the command line has endpoints or a context
+	namesCluster bool   // the command line has endpoints, a context or a credentials file
+
+	credentials         string // the path of a credentials file
+	contextHasEndpoints bool   // they override those of that file
 
 	output.Flags
 
@@ -57,8 +60,15 @@ func (g *Globals) AddTo(c *cobra.Command, fs *pflag.FlagSet) {
 func (g *Globals) Register(fs *pflag.FlagSet) {
 	g.RegisterEtcdctl(fs)
 	fs.StringVar(&g.Context, "context", "", "`name` of saved endpoints and credentials to use instead of the current ones")
-	fs.Lookup("context").Annotations = fs.Lookup("endpoints").Annotations
+	fs.StringVar(&g.credentials, "credentials", "",
+		"JSON `file` with endpoints, CA and login, from \"tenant add --out\" or a hosted etcd")
+	for _, name := range OwnFlagNames {
+		fs.Lookup(name).Annotations = fs.Lookup("endpoints").Annotations
+	}
 }
+
+// OwnFlagNames are the flags that do not exist under the name etcdctl.
+var OwnFlagNames = []string{"context", "credentials"}
 
 // RegisterEtcdctl defines the flags that also exist under the name etcdctl.
 func (g *Globals) RegisterEtcdctl(fs *pflag.FlagSet) {

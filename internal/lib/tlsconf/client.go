@@ -6,7 +6,6 @@ import (
 	"errors"
 	"io/fs"
 	"net"
-	"strings"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -27,17 +26,8 @@ func NewClientConfig(spec *clientv3.ConfigSpec, logger *zap.Logger) (*clientv3.C
 	return c, err
 }
 
-// WithSecret returns a value for SecureConfig.Cacert that names a secret file beside the file of authorities. Both may
-// be empty. A client of NewClientConfig then trusts the secret's members, and is root unless it has a certificate.
-func WithSecret(cacert, secretFile string) string {
-	if secretFile == "" {
-		return cacert
-	}
-	return cacert + "\x00" + secretFile // no path contains this byte
-}
-
-// clientTLS returns the TLS settings for s, or nil if the schemes of the endpoints decide alone. s.Cacert may have the
-// path of a secret file after a zero byte; see WithSecret.
+// clientTLS returns the TLS settings for s, or nil if the schemes of the endpoints decide alone. s.Cacert may be the
+// result of Trust.Cacert.
 func clientTLS(s *clientv3.SecureConfig, logger *zap.Logger) (*tls.Config, error) {
 	if s.Cert == "" && s.Key == "" && s.Cacert == "" && s.ServerName == "" {
 		if s.InsecureTransport && !s.InsecureSkipVerify {
@@ -45,8 +35,9 @@ func clientTLS(s *clientv3.SecureConfig, logger *zap.Logger) (*tls.Config, error
 		}
 		return &tls.Config{InsecureSkipVerify: s.InsecureSkipVerify}, nil
 	}
-	cacert, secretFile, _ := strings.Cut(s.Cacert, "\x00")
-	b, err := New(Options{FS: vfs.Default, CallCertFile: s.Cert, CallKeyFile: s.Key, TrustedCAFile: cacert, SecretFile: secretFile, Role: AsClient,
+	trust := TrustOf(s.Cacert)
+	b, err := New(Options{FS: vfs.Default, CallCertFile: s.Cert, CallKeyFile: s.Key, Role: AsClient,
+		TrustedCAFile: trust.CAFile, TrustedPEM: trust.PEM, SecretFile: trust.SecretFile,
 		TrustServers: s.InsecureSkipVerify, Logger: logger})
 	if missing, ok := errors.AsType[*fs.PathError](err); ok && errors.Is(missing, fs.ErrNotExist) {
 		return nil, &fs.PathError{Op: "open", Path: missing.Path, Err: missing.Err} // the format of etcdctl's message

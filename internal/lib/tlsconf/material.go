@@ -53,6 +53,11 @@ func (b *Builder) load(contents contents) (*material, error) {
 			return nil, fmt.Errorf("the CA file %s: %w", b.o.TrustedCAFile, err)
 		}
 	}
+	if len(b.o.TrustedPEM) > 0 {
+		if err := m.loadAuthorities(b.o.TrustedPEM); err != nil {
+			return nil, fmt.Errorf("the given CA certificates: %w", err)
+		}
+	}
 	if b.o.CRLFile != "" {
 		if err := m.revoked.read(contents[crlFile]); err != nil {
 			return nil, fmt.Errorf("the revocation list %s: %w", b.o.CRLFile, err)

@@ -58,6 +58,8 @@ type Options struct {
 	// TrustedCAFile has the authorities for the certificates of clients and of other servers, in
 	// PEM format. It may be empty.
 	TrustedCAFile string
+	// TrustedPEM has further authorities. It may be empty.
+	TrustedPEM []byte
 	// CRLFile has revocation lists, in PEM or DER format. It may be empty.
 	CRLFile string
 	// SecretFile is a secret file, or empty. Its authorities for the Role are trusted beside those in TrustedCAFile, and

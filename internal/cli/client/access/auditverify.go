@@ -40,7 +40,7 @@ It exits with 0 if every line is as it was written, and with 1 if one is not, if
 					return err
 				}
 				var checker auditlog.Checker
-				if cmd.Flags().Changed("endpoints") {
+				if connect.HasEndpoints(cmd) {
 					if checker.Marks, err = marksOf(ctx, c, path); err != nil {
 						return err
 					}

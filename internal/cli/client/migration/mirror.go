@@ -78,7 +78,7 @@ revisions are not copied.`,
 		to.Spec.Endpoints = []string{args[0]}
 		to.Spec.Secure = &clientv3.SecureConfig{Cert: m.cert, Key: m.key, Cacert: m.cacert, InsecureTransport: m.insecure}
 		there := connect.Globals{User: m.user, Password: m.password}
-		if to.Spec.Auth, err = there.Auth(cmd.InOrStdin(), cmd.ErrOrStderr()); err != nil {
+		if to.Spec.Auth, err = there.Auth(there.User, cmd.InOrStdin(), cmd.ErrOrStderr()); err != nil {
 			return cmdline.WithExitCode(cmdline.ExitFailed, err)
 		}
 		target, err := to.Open(args[0])

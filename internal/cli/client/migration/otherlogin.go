@@ -55,7 +55,7 @@ func (l *otherLogin) auth(cmd *cobra.Command) (*clientv3.AuthConfig, error) {
 	if g.User == "" && g.Password != "" {
 		g.User = "root"
 	}
-	auth, err := g.Auth(cmd.InOrStdin(), cmd.ErrOrStderr())
+	auth, err := g.Auth(g.User, cmd.InOrStdin(), cmd.ErrOrStderr())
 	if errors.Is(err, terminal.ErrNoPassword) { // its advice names the flags for this cluster
 		err = fmt.Errorf("%w; give it with --%s-password-file", terminal.ErrNoPassword, l.prefix)
 	}

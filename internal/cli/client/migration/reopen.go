@@ -57,7 +57,7 @@ Use "follow return" then. Make sure that the members stay stopped.`,
 		ctx, stop := here.CommandContext(cmd)
 		defer stop()
 		result, err := failback.Reopen(ctx, options, func(revision int64, endpoints []string) error {
-			if cmd.Flags().Changed("endpoints") || f.Globals.DiscoverySRV != "" || f.Globals.Context != "" {
+			if connect.HasEndpoints(cmd) || f.Globals.DiscoverySRV != "" || f.Globals.Context != "" {
 				if err := checkGiven(cmd, here.Spec.Endpoints, endpoints); err != nil {
 					return err
 				}
