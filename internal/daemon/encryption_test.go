@@ -174,7 +174,7 @@ func testNothingIsReadable(t *testing.T) {
 		must(dir, err)
 		db, err := store.OpenReadOnly(dir.Encrypting(bad.FS), dir.StoreDir(), store.Options{})
 		must(db, err)
-		if dictionaries, err := store.Dictionaries(db.DB); len(dictionaries) == 0 {
+		if dictionaries, err := store.Dictionaries(db); len(dictionaries) == 0 {
 			t.Errorf("%s has no dictionary: %v", bad.Name, err)
 		}
 		must(nil, errors.Join(db.Close(false), dir.SetQuarantine("the key "+marker+" is wrong", true), dir.Close()))

@@ -204,7 +204,7 @@ func (m *tightMember) describe() string {
 	m.check(err)
 	return fmt.Sprintf("%+v, swept %v, merges blocked %v, %d bytes free, %d needed\n%s",
 		space, h.KV.Swept(), h.DB.MergesBlocked(), h.DB.Free(), h.DB.RoomToReclaim(),
-		h.DB.DebugCurrentVersion().DebugString())
+		h.DB.Metrics())
 }
 
 func (m *tightMember) checkValues() {

@@ -59,12 +59,12 @@ func restored(t *testing.T, fs vfs.FS, path string) (h holdings) {
 	applied, err := db.Applied()
 	check(t, err)
 	leases := map[ident.LeaseID]bool{0: true}
-	check(t, lease.EachRecord(db.DB, func(l lease.Lease) error {
+	check(t, lease.EachRecord(db, func(l lease.Lease) error {
 		leases[l.ID] = true
 		h.leases += fmt.Sprintf("%d:%d ", l.ID, l.TTL)
 		return nil
 	}))
-	check(t, mvcc.LatestVersions(context.Background(), db.DB, applied.Revision, func(_ []byte, _ ident.Revision, record []byte) error {
+	check(t, mvcc.LatestVersions(context.Background(), db, applied.Revision, func(_ []byte, _ ident.Revision, record []byte) error {
 		row, err := mvcc.DecodeRow(record)
 		if err == nil && !leases[row.Lease] {
 			t.Errorf("the restored key %s has the lease %v, which does not exist", row.Key(), row.Lease)
@@ -72,7 +72,7 @@ func restored(t *testing.T, fs vfs.FS, path string) (h holdings) {
 		h.keys += fmt.Sprintf("%s\n%s\n", row.Key(), row.Value())
 		return err
 	}))
-	users, err := auth.Open(db.DB)
+	users, err := auth.Open(db)
 	check(t, err)
 	h.users = strings.Join(users.Snapshot().Users(), " ")
 	return h

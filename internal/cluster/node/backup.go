@@ -126,7 +126,7 @@ func (s *Snapshots) LastBackup(archive bool) (last BackupPoint, ok bool, err err
 // BackupMarks returns the marks that the store knows, the oldest first.
 func (n *Node) BackupMarks() (marks []machine.BackupMark, err error) {
 	err = n.WithStore(func(db *store.DB) error {
-		marks, err = machine.ReadBackups(db.DB)
+		marks, err = machine.ReadBackups(db)
 		return err
 	})
 	return marks, err
@@ -247,7 +247,7 @@ func (b *Backup) sendChanges(ctx context.Context, emit func(chunk []byte) error)
 }
 
 // sendFamily adds the store's records within the bounds of o to w, except tokens.
-func sendFamily(ctx context.Context, w *snapshot.Writer, view pebble.Reader, o *pebble.IterOptions) error {
+func sendFamily(ctx context.Context, w *snapshot.Writer, view store.Reader, o *pebble.IterOptions) error {
 	return store.Walk(view, o, "read records for a backup", func(key, value []byte) error {
 		if auth.IsToken(key) {
 			return nil

@@ -115,7 +115,7 @@ func (p *purge) run() error {
 		return errPurgeRefused
 	}
 	p.doing = "record the purge"
-	marks, err := machine.ReadBackups(db.DB)
+	marks, err := machine.ReadBackups(db)
 	counts := kv.Counts()
 	p.result.After, p.result.OldVersions, p.result.BackedUp = int64(db.Usage()), counts.Versions-counts.LiveKeys, len(marks) > 0
 	if err == nil && len(marks) > 0 {

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/cockroachdb/pebble/v2"
 	"go.etcd.io/raft/v3/raftpb"
 
 	"holdfast/internal/state/member"
@@ -102,7 +101,7 @@ func (s *Source) Header() Header { return s.header }
 func (s *Source) ConfState() *raftpb.ConfState { return s.confState }
 
 // View returns the view of the store, for callers that read only a part of it. The Source closes it.
-func (s *Source) View() pebble.Reader {
+func (s *Source) View() store.Reader {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.mu.view

@@ -49,7 +49,7 @@ func reopened(t testing.TB, r records) *Store {
 			t.Error(err)
 		}
 	}()
-	s, err := Open(db.DB)
+	s, err := Open(db)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -7,8 +7,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2"
-
 	"holdfast/internal/state/command"
 	"holdfast/internal/storage/store"
 )
@@ -32,7 +30,7 @@ type Store struct {
 }
 
 // Open reads all records from the store. The error is ErrRecord or a failure of the store.
-func Open(r pebble.Reader) (*Store, error) {
+func Open(r store.Reader) (*Store, error) {
 	s, snapshot := &Store{}, newSnapshot()
 	err := store.Walk(r, store.FamilyOptions(store.FamilyAuth), "read the users and roles", func(key, value []byte) error {
 		if err := s.load(snapshot, key, value); err != nil {

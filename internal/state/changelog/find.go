@@ -21,7 +21,7 @@ type Finder struct {
 
 // OpenFinder returns a Finder, which looks up by revision who made a change, over a view of a store. It notes the Raft
 // indexes of the first and the last changelog record, between which Find bisects. The caller closes it before the view.
-func OpenFinder(view pebble.Reader) (*Finder, error) {
+func OpenFinder(view store.Reader) (*Finder, error) {
 	f := &Finder{}
 	_, upper := store.FamilyBounds(store.FamilyChangelog)
 	it, err := view.NewIter(&pebble.IterOptions{LowerBound: AppendKey(nil, 0), UpperBound: upper})

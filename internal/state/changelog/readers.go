@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/cockroachdb/pebble/v2"
-
 	"holdfast/internal/lib/codec"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
@@ -83,7 +81,7 @@ func ReadersKey() []byte { return readersKey }
 
 // LoadReaders reads from a view of a store which members consume the changelog, each with the length and the hash chain
 // of its audit file. The errors are ErrCorrupt and failures of the store.
-func LoadReaders(view pebble.Reader) (Readers, error) {
+func LoadReaders(view store.Reader) (Readers, error) {
 	value, found, err := store.Get(view, readersKey, "read the members that read the changelog")
 	if !found {
 		return Readers{}, err

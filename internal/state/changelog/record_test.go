@@ -151,7 +151,7 @@ func TestFinder(t *testing.T) {
 		}
 		return n.Position.Index, c.Number
 	}
-	empty, err := OpenFinder(db.DB)
+	empty, err := OpenFinder(db)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -179,7 +179,7 @@ func TestFinder(t *testing.T) {
 		}
 		want[revision], want[revision+1] = place{index, 1}, place{index, 4}
 	}
-	f, err := OpenFinder(db.DB)
+	f, err := OpenFinder(db)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -201,7 +201,7 @@ func TestRead(t *testing.T) {
 		}
 	}
 	read := func(last ident.Index) (found []ident.Index, err error) {
-		err = Read(db.DB, last, func(n *Record) error {
+		err = Read(db, last, func(n *Record) error {
 			found = append(found, n.Position.Index)
 			return nil
 		})
@@ -211,7 +211,7 @@ func TestRead(t *testing.T) {
 		t.Errorf("before there are any: %v", err)
 	}
 	Readers{}.With(reader, 4).Write(set)
-	if s, err := LoadReaders(db.DB); err != nil || s.Since != 4 || !reflect.DeepEqual(s.List, []command.ChangelogReader{reader}) {
+	if s, err := LoadReaders(db); err != nil || s.Since != 4 || !reflect.DeepEqual(s.List, []command.ChangelogReader{reader}) {
 		t.Errorf("the readers are %+v, %v", s, err)
 	}
 	for _, index := range []ident.Index{5, 7, 300} {

@@ -21,7 +21,7 @@ var ErrGone = errors.New("the changelog records do not go back that far")
 
 // Floor returns the Raft index above which a view of a store has all changelog records: where recording began, or up to
 // where this member has deleted them. ok is false while no member reads the changelog, because none is written then.
-func Floor(view pebble.Reader) (floor ident.Index, ok bool, err error) {
+func Floor(view store.Reader) (floor ident.Index, ok bool, err error) {
 	readers, err := LoadReaders(view)
 	if err != nil || len(readers.List) == 0 {
 		return 0, false, err
@@ -63,7 +63,7 @@ func Delete(db *store.DB, floor ident.Index) error {
 
 // Read calls visit for the records of all entries after the entry last, in order. A record is valid only during the
 // call. The errors are ErrGone, ErrCorrupt, those of visit, and failures of the store.
-func Read(view pebble.Reader, last ident.Index, visit func(*Record) error) error {
+func Read(view store.Reader, last ident.Index, visit func(*Record) error) error {
 	floor, ok, err := Floor(view)
 	switch {
 	case err != nil:

@@ -17,7 +17,7 @@ func RecordOptions() *pebble.IterOptions {
 // EachRecord calls visit for each lease in a view of a store, in the order of their ids as unsigned numbers. It ignores
 // the records with which one command has renewed many leases, so a deadline may be too early. Callers that export
 // leases set new deadlines anyway. The errors are ErrRecord, those of visit, and failures of the store.
-func EachRecord(r pebble.Reader, visit func(Lease) error) error {
+func EachRecord(r store.Reader, visit func(Lease) error) error {
 	o := RecordOptions()
 	o.UpperBound = []byte{store.FamilyLease, partRenewal, 0}
 	return store.Walk(r, o, "read the leases", func(key, value []byte) error {

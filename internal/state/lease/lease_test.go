@@ -306,13 +306,13 @@ func TestKeys(t *testing.T) {
 		t.Errorf("%d keys after the first: %v", n, err)
 	}
 	count := 0
-	if err := Attachments(r.db.DB, func(ident.LeaseID, []byte) error { count++; return nil }); err != nil || count != 2*len(want)+2 {
+	if err := Attachments(r.db, func(ident.LeaseID, []byte) error { count++; return nil }); err != nil || count != 2*len(want)+2 {
 		t.Errorf("%d attachments, %v", count, err)
 	}
-	if yes, err := Attached(r.db.DB, 5, []byte("gone")); yes || err != nil {
+	if yes, err := Attached(r.db, 5, []byte("gone")); yes || err != nil {
 		t.Errorf("a detached key is attached, %v", err)
 	}
-	if yes, err := Attached(r.db.DB, 5, []byte("a\x00")); !yes || err != nil {
+	if yes, err := Attached(r.db, 5, []byte("a\x00")); !yes || err != nil {
 		t.Errorf("an attached key is not, %v", err)
 	}
 }

@@ -197,7 +197,7 @@ func TestEachRecord(t *testing.T) {
 	})
 	r.change(func(w *Writer) { w.Renew(ids, 5); w.Attach(1, []byte("k")) })
 	var seen []ident.LeaseID
-	if err := EachRecord(r.db.DB, func(l Lease) error { seen = append(seen, l.ID); return nil }); err != nil {
+	if err := EachRecord(r.db, func(l Lease) error { seen = append(seen, l.ID); return nil }); err != nil {
 		t.Fatal(err)
 	}
 	slices.Sort(seen)

@@ -13,14 +13,14 @@ import (
 // errors are ErrRecord and failures of the store.
 
 // Exists reports whether a view has a lease.
-func Exists(view pebble.Reader, id ident.LeaseID) (bool, error) {
+func Exists(view store.Reader, id ident.LeaseID) (bool, error) {
 	_, found, err := store.Get(view, appendLeaseKey(nil, id), "read a lease")
 	return found, err
 }
 
 // EachKey calls visit for each key that is attached to a lease, in order, until visit returns false. The key is valid
 // during the call. db is the store of the view.
-func EachKey(db *store.DB, view pebble.Reader, id ident.LeaseID, visit func(key []byte) bool) error {
+func EachKey(db *store.DB, view store.Reader, id ident.LeaseID, visit func(key []byte) bool) error {
 	lower, upper := appendAttachment(nil, id, nil), attachmentsEnd(id)
 	it, err := view.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper})
 	if err != nil {
@@ -42,7 +42,7 @@ func EachKey(db *store.DB, view pebble.Reader, id ident.LeaseID, visit func(key 
 
 // Attachments calls visit for every attached key and its lease, ordered by lease and key. The key is valid during the
 // call. An error of visit ends the loop and is returned.
-func Attachments(view pebble.Reader, visit func(id ident.LeaseID, key []byte) error) error {
+func Attachments(view store.Reader, visit func(id ident.LeaseID, key []byte) error) error {
 	o := &pebble.IterOptions{LowerBound: []byte{store.FamilyLease, partKey, 0}, UpperBound: []byte{store.FamilyLease, partKey + 1, 0}}
 	return store.Walk(view, o, "read the keys of all leases", func(k, _ []byte) error {
 		id, key, sound := splitAttachment(k)
@@ -54,7 +54,7 @@ func Attachments(view pebble.Reader, visit func(id ident.LeaseID, key []byte) er
 }
 
 // Attached reports whether key is attached to a lease.
-func Attached(view pebble.Reader, id ident.LeaseID, key []byte) (bool, error) {
+func Attached(view store.Reader, id ident.LeaseID, key []byte) (bool, error) {
 	_, found, err := store.Get(view, appendAttachment(nil, id, key), "read the attachment of a key")
 	return found, err
 }

@@ -7,8 +7,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/cockroachdb/pebble/v2"
-
 	"holdfast/internal/lib/codec"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
@@ -65,7 +63,7 @@ func decodeAlarm(key, value []byte) (Alarm, error) {
 }
 
 // loadAlarms reads the alarms, ordered by member and type.
-func loadAlarms(r pebble.Reader) (alarms []Alarm, err error) {
+func loadAlarms(r store.Reader) (alarms []Alarm, err error) {
 	err = store.Walk(r, store.FamilyOptions(store.FamilyAlarm), "read the alarms", func(key, value []byte) error {
 		a, err := decodeAlarm(key, value)
 		alarms = append(alarms, a)

@@ -4,8 +4,6 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/cockroachdb/pebble/v2"
-
 	"holdfast/internal/lib/codec"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
@@ -57,7 +55,7 @@ func decodeBackups(b []byte) (marks []BackupMark, err error) {
 
 // ReadBackups reads the marks from a view of a store, oldest first. The errors are ErrBackups and
 // failures of the store.
-func ReadBackups(r pebble.Reader) ([]BackupMark, error) {
+func ReadBackups(r store.Reader) ([]BackupMark, error) {
 	value, found, err := store.Get(r, backupsKey, "read the record of the backups")
 	if !found {
 		return nil, err

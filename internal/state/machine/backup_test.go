@@ -58,7 +58,7 @@ func TestBackupMarks(t *testing.T) {
 	digest := r.State().Digest
 	r.apply(r.pack(entry[:5]...))
 	r.apply(r.pack(append(entry[5:], put("a", "2"), &command.BackupMark{ID: 5000})...))
-	marks, err := ReadBackups(r.db.DB)
+	marks, err := ReadBackups(r.db)
 	if err != nil || len(marks) != MaxBackups || marks[0] != (BackupMark{5, 2}) || marks[MaxBackups-1] != (BackupMark{5000, 3}) {
 		t.Errorf("there are %d marks from %v to %v, %v", len(marks), marks[0], marks[len(marks)-1], err)
 	}

@@ -23,7 +23,7 @@ func startChangelog(r *harness) [][]byte {
 // changelogLines returns the changelog records in the store, each command as a line.
 func (r *harness) changelogLines(last ident.Index) (lines []string) {
 	r.t.Helper()
-	err := changelog.Read(r.db.DB, last, func(n *changelog.Record) error {
+	err := changelog.Read(r.db, last, func(n *changelog.Record) error {
 		for _, c := range n.Commands {
 			line := fmt.Sprintf("%d.%d %v rev %d by %q at %q", n.Position.Index, c.Number, c.Kind, c.Revision, n.Callers[c.Caller].User, n.Callers[c.Caller].Address)
 			for _, l := range c.Leases {
@@ -93,7 +93,7 @@ func TestChangelogRecords(t *testing.T) {
 	if r.ChangelogEnabled() {
 		t.Error("notes are made although nobody reads them")
 	}
-	if _, ok, err := changelog.Floor(r.db.DB); ok || err != nil {
+	if _, ok, err := changelog.Floor(r.db); ok || err != nil {
 		t.Errorf("the store claims to have all notes: %v", err)
 	}
 }

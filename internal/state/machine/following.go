@@ -7,8 +7,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/cockroachdb/pebble/v2"
-
 	"holdfast/internal/lib/codec"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
@@ -207,7 +205,7 @@ func decodeFollowing(b []byte) (*Following, error) {
 
 // ReadFollowing reads the migration state from a view of a store. The source's endpoints have a record of their own,
 // which counts only if it is of the same migration. The errors are ErrFollowingRecord and failures of the store.
-func ReadFollowing(r pebble.Reader) (*Following, error) {
+func ReadFollowing(r store.Reader) (*Following, error) {
 	value, found, err := store.Get(r, followingKey, "read the record about the store that is followed")
 	if !found {
 		return new(Following), err

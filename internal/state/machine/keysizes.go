@@ -4,8 +4,6 @@ import (
 	"encoding/binary"
 	"sync"
 
-	"github.com/cockroachdb/pebble/v2"
-
 	"holdfast/internal/lib/codec"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/lease"
@@ -125,7 +123,7 @@ type keyCounter struct {
 }
 
 // open reads the record. An interrupted command need not be undone yet.
-func (k *keyCounter) open(db pebble.Reader, state *store.Applied) error {
+func (k *keyCounter) open(db store.Reader, state *store.Applied) error {
 	record, _, err := store.Get(db, keySizesKey, "read the sizes of the keys")
 	k.mu.atOpen, k.mu.revision = decodeKeyCount(record, state), state.Revision
 	k.storedRevision, k.storedFlags = state.Revision, k.mu.atOpen.flags()
@@ -156,7 +154,7 @@ func (m *Machine) DeletionBytes() int64 { return m.KeyCount().DeletionBytes(m.le
 // StoredDeletionBytes returns DeletionBytes for a store in the given state, without its leases. It needs no open
 // machine.
 func StoredDeletionBytes(db *store.DB, state *store.Applied) (int64, error) {
-	record, _, err := store.Get(db.DB, keySizesKey, "read the sizes of the keys")
+	record, _, err := store.Get(db, keySizesKey, "read the sizes of the keys")
 	return decodeKeyCount(record, state).DeletionBytes(0), err
 }
 

@@ -101,15 +101,15 @@ func Open(db *store.DB, kv *mvcc.Store, o Options) (*Machine, error) {
 // before each change that is taken back. Leases are read after that, because it may change which keys are attached to
 // them.
 func (m *Machine) load(undoing func() error) error {
-	members, confState, membersErr := member.Load(m.db.DB)
+	members, confState, membersErr := member.Load(m.db)
 	if membersErr == nil && !awaitsSnapshot(&m.state, members, confState) {
 		membersErr = CheckMembers(members, confState)
 	}
-	alarms, alarmsErr := loadAlarms(m.db.DB)
-	backups, backupsErr := ReadBackups(m.db.DB)
-	readers, readersErr := changelog.LoadReaders(m.db.DB)
-	following, followingErr := ReadFollowing(m.db.DB)
-	err := cmp.Or(membersErr, alarmsErr, backupsErr, readersErr, followingErr, m.keys.open(m.db.DB, &m.state))
+	alarms, alarmsErr := loadAlarms(m.db)
+	backups, backupsErr := ReadBackups(m.db)
+	readers, readersErr := changelog.LoadReaders(m.db)
+	following, followingErr := ReadFollowing(m.db)
+	err := cmp.Or(membersErr, alarmsErr, backupsErr, readersErr, followingErr, m.keys.open(m.db, &m.state))
 	if err != nil {
 		return err
 	}
@@ -125,7 +125,7 @@ func (m *Machine) load(undoing func() error) error {
 	if m.leases, err = lease.Open(m.db); err != nil {
 		return err
 	}
-	if m.auth, err = auth.Open(m.db.DB); err != nil {
+	if m.auth, err = auth.Open(m.db); err != nil {
 		return err
 	}
 	m.auth.SetRules(findVersion(m.state.MachineVersion).Auth) // Open has checked the version
@@ -140,7 +140,7 @@ func (m *Machine) load(undoing func() error) error {
 // openCursor undoes a command that a crash interrupted after a part of its changes was committed. The cursor, if there
 // is one, names that command. Replay continues there, so each command takes effect exactly once (I2).
 func (m *Machine) openCursor(undoing func() error) error {
-	value, found, err := store.Get(m.db.DB, cursorKey, "read the cursor")
+	value, found, err := store.Get(m.db, cursorKey, "read the cursor")
 	if !found {
 		return err
 	}

@@ -41,6 +41,26 @@ func send(t *testing.T, db *store.DB, fs vfs.FS) {
 	}
 }
 
+// copyPresent returns a store with the present records of db, also those of an incomplete batch.
+func copyPresent(t *testing.T, db *store.DB) *store.DB {
+	t.Helper()
+	fs := vfs.NewMem()
+	err := store.Create(fs, "copy", db.Identity, func(set func(key, value []byte)) error {
+		return store.Walk(db, nil, "copy the store", func(key, value []byte) error {
+			set(key, value)
+			return nil
+		})
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	copied, err := store.Open(fs, "copy", db.Identity, store.Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return copied
+}
+
 // A snapshot is taken in the middle of a command that does not fit into one batch. It has the state before
 // that batch (batch.B5). The snapshot of an older release has a part of the command, which the receiver
 // undoes, as after a crash (I2). With both, the receiver reaches the same state as the sender.
@@ -61,7 +81,8 @@ func TestSnapshotInTheMiddle(t *testing.T) {
 		if spills++; spills%3 == 0 {
 			m, db := moment{vfs.NewMem(), at, spills%9 == 0}, r.db
 			if !m.whole {
-				db = &store.DB{DB: db.DB, Identity: db.Identity} // it does not know of the spills
+				db = copyPresent(t, db)
+				defer db.Close(false)
 			}
 			send(t, db, m.fs)
 			moments = append(moments, m)

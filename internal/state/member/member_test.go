@@ -157,19 +157,19 @@ func TestLoad(t *testing.T) {
 		Write(set, Member{ID: 5, Name: "low"})
 		WriteConfState(set, cs)
 	})
-	members, got, err := Load(db.DB)
+	members, got, err := Load(db)
 	if err != nil || len(members) != 2 || members[0].Name != "low" || members[1].ID != 1<<63 || !proto.Equal(got, cs) {
 		t.Errorf("%+v, %v, %v", members, got, err)
 	}
 	db = open(func(set func(key, value []byte)) { Write(set, Member{ID: 5}) })
-	if _, _, err := Load(db.DB); !errors.Is(err, ErrRecord) {
+	if _, _, err := Load(db); !errors.Is(err, ErrRecord) {
 		t.Errorf("without a configuration: %v", err)
 	}
 	db = open(func(set func(key, value []byte)) {
 		WriteConfState(set, cs)
 		set(store.AppendKey(nil, store.FamilyMember, "z"), nil)
 	})
-	if _, _, err := Load(db.DB); !errors.Is(err, ErrRecord) {
+	if _, _, err := Load(db); !errors.Is(err, ErrRecord) {
 		t.Errorf("with a stranger's record: %v", err)
 	}
 }

@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"fmt"
 
-	"github.com/cockroachdb/pebble/v2"
 	"go.etcd.io/raft/v3/raftpb"
 
 	"holdfast/internal/lib/ident"
@@ -22,7 +21,7 @@ func WriteConfState(set func(key, value []byte), cs *raftpb.ConfState) {
 
 // Load reads Raft's configuration and the members, ordered by id and with the removed ones. A member's key is a prefix
 // byte, 'm', its id (8) and a zero. If there is no configuration, or an unknown record, the error is ErrRecord.
-func Load(r pebble.Reader) (members []Member, cs *raftpb.ConfState, err error) {
+func Load(r store.Reader) (members []Member, cs *raftpb.ConfState, err error) {
 	err = store.Walk(r, store.FamilyOptions(store.FamilyMember), "read the members", func(key, value []byte) (err error) {
 		switch {
 		case len(key) == 11 && key[1] == 'm':

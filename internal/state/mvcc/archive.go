@@ -3,8 +3,6 @@ package mvcc
 import (
 	"context"
 
-	"github.com/cockroachdb/pebble/v2"
-
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/storage/store"
 )
@@ -22,7 +20,7 @@ func AppendVersion(dst, prefix []byte, rev ident.Revision) []byte {
 // revision to. The row is nil if the key was deleted. Versions that a compaction has deleted are left out; see
 // CompleteFrom. The order is by key within batches of revisions (see ChangedSince), and a delete may be visited before
 // puts of earlier revisions. prefix and row are valid until visit returns. The errors are those of ChangedSince.
-func NewVersions(ctx context.Context, r pebble.Reader, since, to ident.Revision, visit func(prefix []byte, rev ident.Revision, row []byte) error) error {
+func NewVersions(ctx context.Context, r store.Reader, since, to ident.Revision, visit func(prefix []byte, rev ident.Revision, row []byte) error) error {
 	var prefix []byte
 	return ChangedSince(ctx, r, since, to, func(key, value []byte) error {
 		if key[0] == store.FamilyHistory {
@@ -44,13 +42,13 @@ func NewVersions(ctx context.Context, r pebble.Reader, since, to ident.Revision,
 // LatestVersions calls visit for the row that each key had at revision at, in the order of keys. r is
 // a view of a store in which that revision can be read. prefix and row are valid until visit returns.
 // The errors are those of visit and ctx, and failures of the store.
-func LatestVersions(ctx context.Context, r pebble.Reader, at ident.Revision, visit func(prefix []byte, rev ident.Revision, row []byte) error) error {
+func LatestVersions(ctx context.Context, r store.Reader, at ident.Revision, visit func(prefix []byte, rev ident.Revision, row []byte) error) error {
 	return walkValues(ctx, r, at, at, visit)
 }
 
 // CompleteFrom returns the lowest revision at which r, a view of a store, still has every version that a read needs.
 // Compacted versions are deleted in the background, so it may be below the compacted revision, and is never above it.
-func CompleteFrom(r pebble.Reader) (ident.Revision, error) {
+func CompleteFrom(r store.Reader) (ident.Revision, error) {
 	progress, err := readProgress(r)
 	if err != nil {
 		return 0, err

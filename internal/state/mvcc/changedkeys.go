@@ -17,7 +17,7 @@ type ChangedKeys struct {
 }
 
 // OpenChangedKeys returns a ChangedKeys over view. The caller closes it before the view.
-func OpenChangedKeys(view pebble.Reader) (*ChangedKeys, error) {
+func OpenChangedKeys(view store.Reader) (*ChangedKeys, error) {
 	it, err := view.NewIter(store.FamilyOptions(store.FamilyHistory))
 	if err != nil {
 		return nil, store.WrapRead("open an iterator over the history", err)

@@ -22,7 +22,7 @@ var ErrHistoryGone = errors.New("the history since that revision is no longer th
 
 // HasHistory returns nil if r, a view of a store, has the whole history after the revision since,
 // and ErrHistoryGone if not.
-func HasHistory(r pebble.Reader, since ident.Revision) error {
+func HasHistory(r store.Reader, since ident.Revision) error {
 	at, err := readProgress(r)
 	if err == nil && (historyPos{revision: since + 1}).before(at.dropped) {
 		return ErrHistoryGone
@@ -45,7 +45,7 @@ const (
 // compacted revision needs, provided that it does the same compaction. key and value are valid until visit returns.
 //
 // The errors are ErrHistoryGone, before the first call of visit, those of visit and ctx, and failures of the store.
-func ChangedSince(ctx context.Context, r pebble.Reader, since, to ident.Revision, visit func(key, value []byte) error) error {
+func ChangedSince(ctx context.Context, r store.Reader, since, to ident.Revision, visit func(key, value []byte) error) error {
 	if err := HasHistory(r, since); err != nil {
 		return err
 	}

@@ -67,7 +67,7 @@ func decodeProgress(b []byte) (compactProgress, error) {
 }
 
 // readProgress reads the cursor. A store in which nothing was ever deleted has none.
-func readProgress(r pebble.Reader) (compactProgress, error) {
+func readProgress(r store.Reader) (compactProgress, error) {
 	value, found, err := store.Get(r, progressKey, "read the cursor of the compaction")
 	if !found {
 		return compactProgress{done: NeverCompacted}, err
@@ -90,7 +90,7 @@ type compactState struct {
 }
 
 func (d *compactState) open(db *store.DB) error {
-	p, err := readProgress(db.DB)
+	p, err := readProgress(db)
 	d.removedAtMerge.Store(p.removed)
 	d.setProgress(p)
 	return err

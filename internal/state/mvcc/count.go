@@ -90,7 +90,7 @@ func (q *query) countByScan(from, to []byte, maxKeys int64) (keys int64, complet
 // keys as a reader does, usually without a scan, and adds what w has created and deleted.
 func (w *Writer) count(iv command.Interval) int64 {
 	// The versions at w.base need no snapshot. Only w could publish a compaction beyond that revision.
-	it, err := openVersions(w.store.db.DB, iv)
+	it, err := openVersions(w.store.db, iv)
 	store.Must("count keys", err)
 	how := readOptions{budget: w.store.budget, throttle: new(scanThrottle)}
 	r := command.Range{Interval: iv, CountOnly: true}

@@ -79,7 +79,7 @@ func (s *Store) AnswerHashKV(ctx context.Context, rev ident.Revision) (Hashed, e
 		return Hashed{}, err
 	}
 	defer s.db.Leave()
-	unordered, err := readUnordered(s.db.DB)
+	unordered, err := readUnordered(s.db)
 	if err != nil {
 		return Hashed{}, err
 	}

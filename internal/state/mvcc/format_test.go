@@ -84,7 +84,7 @@ func TestGoldenPackedRow(t *testing.T) {
 		for range 30 {
 			w.change()
 		}
-		it, err := openVersions(w.worlds[1].db.DB, allKeys)
+		it, err := openVersions(w.worlds[1].db, allKeys)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -101,7 +101,7 @@ func historyBetween(first, last ident.Revision) *pebble.IterOptions {
 }
 
 // walkHistory calls visit for the history records of the revisions from first to last, in order.
-func walkHistory(ctx context.Context, r pebble.Reader, first, last ident.Revision, visit func(at historyPos, record []byte) error) error {
+func walkHistory(ctx context.Context, r store.Reader, first, last ident.Revision, visit func(at historyPos, record []byte) error) error {
 	steps := 0
 	return store.Walk(r, historyBetween(first, last), "read the history", func(key, record []byte) error {
 		if steps++; steps%1024 == 0 && ctx.Err() != nil {
@@ -120,7 +120,7 @@ var errEnough = errors.New("the walk has found enough")
 
 // walkChanges calls visit for each put and delete of the revisions from first to last, in order. The change is valid
 // until visit returns. If visit returns errEnough, the walk ends without an error.
-func walkChanges(ctx context.Context, r pebble.Reader, first, last ident.Revision, visit func(change) error) error {
+func walkChanges(ctx context.Context, r store.Reader, first, last ident.Revision, visit func(change) error) error {
 	err := walkHistory(ctx, r, first, last, func(at historyPos, record []byte) error {
 		c, known := decodeChange(record)
 		if !known {

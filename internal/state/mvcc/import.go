@@ -159,7 +159,7 @@ func (i *Importer) previousRevision(c Change, distinctKeys bool) (ident.Revision
 	if !known {
 		if i.points == nil {
 			var err error
-			if i.points, err = openForLookups(i.db.DB, store.FamilyVersion); err != nil {
+			if i.points, err = openForLookups(i.db, store.FamilyVersion); err != nil {
 				return 0, err
 			}
 		}
@@ -256,7 +256,7 @@ func (i *Importer) Finish(ctx context.Context, attached func(row Row) error) (Co
 // attached for each live key with a lease. Counts.Versions includes the versions that compactions have deleted, as the
 // stored counter does.
 func Recount(ctx context.Context, db *store.DB, attached func(row Row) error) (Counts, error) {
-	at, err := readProgress(db.DB)
+	at, err := readProgress(db)
 	if err != nil {
 		return Counts{}, err
 	}
@@ -269,7 +269,7 @@ func Recount(ctx context.Context, db *store.DB, attached func(row Row) error) (C
 // with a lease.
 func count(ctx context.Context, db *store.DB, attached func(row Row) error) (counts Counts, err error) {
 	var last, buffer []byte
-	err = walkVersions(ctx, db.DB, allKeys, latest, NeverCompacted, func(prefix []byte, mod ident.Revision, at storeCursor) error {
+	err = walkVersions(ctx, db, allKeys, latest, NeverCompacted, func(prefix []byte, mod ident.Revision, at storeCursor) error {
 		counts.Versions++
 		older := bytes.Equal(last, prefix)
 		if last = append(last[:0], prefix...); older || at.ValueLen() == tombstoneLen {

@@ -59,7 +59,7 @@ func (v *View) EachEvent(ctx context.Context, rev ident.Revision, from, to uint3
 }
 
 // SortedVersions is NewVersions for the single revision rev, in the order of keys. rev must not be below CompleteFrom.
-func SortedVersions(ctx context.Context, r pebble.Reader, rev ident.Revision, visit func(prefix, row []byte) error) error {
+func SortedVersions(ctx context.Context, r store.Reader, rev ident.Revision, visit func(prefix, row []byte) error) error {
 	versions, err := openVersions(r, allKeys)
 	if err != nil {
 		return err
@@ -81,7 +81,7 @@ func SortedVersions(ctx context.Context, r pebble.Reader, rev ident.Revision, vi
 
 // walkByKey calls visit for the changes of a revision in the order of keys. It merges the runs of ascending keys in the
 // history. The deletion of a range or of a lease is one run, so the size of a request limits their number.
-func walkByKey(ctx context.Context, r pebble.Reader, rev ident.Revision, visit func(change) error) error {
+func walkByKey(ctx context.Context, r store.Reader, rev ident.Revision, visit func(change) error) error {
 	var heads []change // the next change of each run
 	var previous []byte
 	err := walkChanges(ctx, r, rev, rev, func(c change) error {

@@ -3,9 +3,8 @@ package mvcc
 import (
 	"cmp"
 
-	"github.com/cockroachdb/pebble/v2"
-
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/storage/store"
 )
 
 // AddedKeys returns by how much w has changed the number of live keys, and the sum of their store.KeyWeight.
@@ -13,7 +12,7 @@ func (w *Writer) AddedKeys() (keys, bytes int64) { return w.counts.LiveKeys - w.
 
 // EachLiveKey calls visit for each key that a snapshot has at the revision rev, in order. It reads no values. The key
 // is valid during the call. An error of visit ends the loop and is returned.
-func EachLiveKey(snapshot pebble.Reader, rev ident.Revision, visit func(key []byte) error) error {
+func EachLiveKey(snapshot store.Reader, rev ident.Revision, visit func(key []byte) error) error {
 	it, err := openVersions(snapshot, allKeys)
 	if err != nil {
 		return err

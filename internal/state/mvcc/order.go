@@ -61,7 +61,7 @@ func (u unorderedRevisions) encode() []byte {
 
 // readUnordered reads the range of revisions that were written without storing sub revisions. A store without the
 // record has never stored them, so the range covers all revisions.
-func readUnordered(from pebble.Reader) (unorderedRevisions, error) {
+func readUnordered(from store.Reader) (unorderedRevisions, error) {
 	b, found, err := store.Get(from, unorderedKey, "read which revisions have no order")
 	if !found {
 		return unorderedRevisions{until: latest}, err
@@ -105,7 +105,7 @@ type orderWalk struct {
 	key   []byte
 }
 
-func newOrderWalk(r pebble.Reader) (*orderWalk, error) {
+func newOrderWalk(r store.Reader) (*orderWalk, error) {
 	it, err := r.NewIter(store.FamilyOptions(store.FamilyOrder))
 	if err != nil {
 		return nil, store.WrapRead("open an iterator over the order of changes", err)
@@ -159,7 +159,7 @@ type orderSearch struct {
 }
 
 func (s *Store) newOrderSearch() (*orderSearch, error) {
-	it, err := openForLookups(s.db.DB, store.FamilyOrder)
+	it, err := openForLookups(s.db, store.FamilyOrder)
 	if err != nil {
 		return nil, err
 	}

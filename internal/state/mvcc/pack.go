@@ -106,7 +106,7 @@ func (w *Writer) packed(key, value []byte, row Row) []byte {
 		return row.Encoded
 	}
 	if w.store.maker == nil {
-		have, err := store.Dictionaries(w.store.db.DB)
+		have, err := store.Dictionaries(w.store.db)
 		store.Must("read the dictionaries", err)
 		w.store.maker = dictionary.NewTrainer(slices.DeleteFunc(have, func(d *dictionary.Dict) bool { return w.store.retired[d.ID()] }))
 	}

@@ -16,7 +16,7 @@ func (s *Store) Prefetch(keys [][]byte) error {
 	}
 	defer s.db.Leave()
 	rev := s.Revision()
-	it, err := openForLookups(s.db.DB, store.FamilyVersion)
+	it, err := openForLookups(s.db, store.FamilyVersion)
 	if err != nil {
 		return err
 	}

@@ -34,7 +34,7 @@ type PurgeOptions struct {
 // PurgeRoom returns about how much free disk space Purge and the merges after it need.
 func (s *Store) PurgeRoom() (uint64, error) {
 	need := s.db.MergeSpace()
-	have, err := store.Dictionaries(s.db.DB)
+	have, err := store.Dictionaries(s.db)
 	if len(have) > 0 && s.options.NoDictionaries { // all rows are unpacked
 		_, history := s.replaced.split(s.DeletedRevision())
 		need += uint64(max(0, s.Counts().LiveBytes+history-int64(s.db.Bytes().Versions)))
@@ -91,7 +91,7 @@ func (p *purger) withApplierPaused(do func() error) error {
 
 // retire makes the applier drop its dictionaries and the samples for new ones.
 func (p *purger) retire() error {
-	have, err := store.Dictionaries(p.s.db.DB)
+	have, err := store.Dictionaries(p.s.db)
 	p.s.maker, p.s.retired, p.last = nil, make(map[uint64]bool), p.s.Revision()
 	for _, d := range have {
 		p.old[d.ID()], p.s.retired[d.ID()] = true, true
@@ -224,7 +224,7 @@ func (p *purger) makeRoom(ctx context.Context) error {
 // HasSuperseded reports whether the history from the compacted revision on has the row of a put that
 // was replaced in its own revision. Purge must keep such a row, because a watch may ask for it.
 func (s *Store) HasSuperseded() (found bool, err error) {
-	err = walkChanges(context.Background(), s.db.DB, s.DeletedRevision(), latest-1, func(c change) error {
+	err = walkChanges(context.Background(), s.db, s.DeletedRevision(), latest-1, func(c change) error {
 		if found = len(c.row) > 0; found {
 			return errEnough
 		}

@@ -3,8 +3,6 @@ package mvcc
 import (
 	"encoding/binary"
 
-	"github.com/cockroachdb/pebble/v2"
-
 	"holdfast/internal/lib/codec"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/storage/store"
@@ -30,7 +28,7 @@ func encodeBumps(bumps []revisionBump) []byte {
 	return codec.Seal(b)
 }
 
-func readBumps(from pebble.Reader) (bumps []revisionBump, err error) {
+func readBumps(from store.Reader) (bumps []revisionBump, err error) {
 	b, found, err := store.Get(from, bumpsKey, "read the marks of raised revisions")
 	if !found {
 		return nil, err

@@ -135,7 +135,7 @@ func (r *rewriter) copy(v *View, target ident.Revision) error {
 // copyNewWrites adds the versions of the revisions in (after, to] to the batch, whose range deletion would otherwise
 // lose them. It finds them through the history. It fails if there are more than maxChanges, or the batch is full.
 func (r *rewriter) copyNewWrites(s *Store, after, to ident.Revision, maxChanges int64) error {
-	return walkChanges(context.Background(), s.db.DB, after+1, to, func(c change) error {
+	return walkChanges(context.Background(), s.db, after+1, to, func(c change) error {
 		if maxChanges--; maxChanges < 0 {
 			return errBatchFull
 		}

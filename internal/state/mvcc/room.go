@@ -55,7 +55,7 @@ type rowSample struct {
 // Its iterator may see a later state of the store than q's. That is safe, because the result decides only how the
 // answer is built.
 func (q *query) sampleRows() (*rowSample, error) {
-	it, err := openVersions(q.store.db.DB, q.r.Interval)
+	it, err := openVersions(q.store.db, q.r.Interval)
 	if err != nil {
 		return nil, err
 	}

@@ -16,7 +16,7 @@ func (s *Store) ScanSize(iv command.Interval, enough func(records, bytes int) bo
 		return 0, 0, err
 	}
 	defer s.db.Leave()
-	opened, err := openVersions(s.db.DB, iv)
+	opened, err := openVersions(s.db, iv)
 	if err != nil {
 		return 0, 0, err
 	}

@@ -141,7 +141,7 @@ func Open(db *store.DB, o Options) (*Store, error) {
 	if err := s.compaction.open(db); err != nil {
 		return nil, fmt.Errorf("open the versions of keys: %w", err)
 	}
-	if s.unordered, err = readUnordered(db.DB); err != nil {
+	if s.unordered, err = readUnordered(db); err != nil {
 		return nil, fmt.Errorf("open the versions of keys: %w", err)
 	}
 	s.published.L = new(sync.Mutex)
@@ -213,7 +213,7 @@ func (s *Store) answer(ctx context.Context, r command.Range, how readOptions) (A
 		if err := s.db.Enter(); err != nil {
 			return Answer{}, err
 		}
-		it, err := openVersions(s.db.DB, r.Interval)
+		it, err := openVersions(s.db, r.Interval)
 		if err != nil {
 			s.db.Leave()
 			return Answer{}, err

@@ -16,14 +16,14 @@ import (
 var allKeys = command.Interval{Shape: command.From}
 
 // openVersions returns an iterator over the versions of the keys in iv.
-func openVersions(r pebble.Reader, iv command.Interval) (*pebble.Iterator, error) {
+func openVersions(r store.Reader, iv command.Interval) (*pebble.Iterator, error) {
 	lower, upper := bounds(iv)
 	it, err := r.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper})
 	return it, store.WrapRead("open an iterator over versions of keys", err)
 }
 
 // openForLookups returns an iterator over a family for SeekPrefixGE. It uses the Bloom filters of all tables.
-func openForLookups(db pebble.Reader, family byte) (*pebble.Iterator, error) {
+func openForLookups(db store.Reader, family byte) (*pebble.Iterator, error) {
 	o := store.FamilyOptions(family)
 	o.UseL6Filters = true
 	it, err := db.NewIter(o)
@@ -47,7 +47,7 @@ func plainValue(it cursor, buffer *[]byte) ([]byte, error) {
 // walkVersions calls visit for the versions of the keys in iv, as they would be in a store with this revision and this
 // compacted revision: for each key those above compacted, newest first, and then the one that a read at compacted
 // finds. prefix is the user key as the store encodes it; at is positioned on the version.
-func walkVersions(ctx context.Context, r pebble.Reader, iv command.Interval, revision, compacted ident.Revision,
+func walkVersions(ctx context.Context, r store.Reader, iv command.Interval, revision, compacted ident.Revision,
 	visit func(prefix []byte, mod ident.Revision, at storeCursor) error) error {
 	it, err := openVersions(r, iv)
 	if err != nil {
@@ -80,7 +80,7 @@ func walkVersions(ctx context.Context, r pebble.Reader, iv command.Interval, rev
 // walkValues calls visit, in key order, for every version that reads from revision compacted up to revision need.
 // prefix is the user key as the store encodes it, and value the decompressed KeyValue or a tombstone. Both are valid
 // until visit returns.
-func walkValues(ctx context.Context, r pebble.Reader, revision, compacted ident.Revision, visit func(prefix []byte, mod ident.Revision, value []byte) error) error {
+func walkValues(ctx context.Context, r store.Reader, revision, compacted ident.Revision, visit func(prefix []byte, mod ident.Revision, value []byte) error) error {
 	var buffer []byte
 	return walkVersions(ctx, r, allKeys, revision, compacted, func(prefix []byte, mod ident.Revision, at storeCursor) error {
 		value, err := plainValue(at, &buffer)

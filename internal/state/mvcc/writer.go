@@ -529,7 +529,7 @@ func (w *Writer) unpackCopy(value []byte) []byte {
 func (w *Writer) readLatest(key []byte) []byte {
 	if w.pointIter == nil {
 		var err error
-		w.pointIter, err = openForLookups(w.store.db.DB, store.FamilyVersion)
+		w.pointIter, err = openForLookups(w.store.db, store.FamilyVersion)
 		store.Must("read a key", err)
 	}
 	it := w.pointIter

@@ -93,7 +93,7 @@ func runModel(t *testing.T, seed uint64, steps int) {
 	defer b.Close()
 	var now model
 	iterate := r.IntN(4) // how often iterators are used; it varies, so that fresh lists of all lengths occur
-	committed := storeContents(t, db.DB)
+	committed := storeContents(t, db)
 	now = slices.Clone(committed)
 	var it *Iter
 	var at int              // the iterator's position in the model
@@ -233,7 +233,7 @@ func runModel(t *testing.T, seed uint64, steps int) {
 	if err := b.Commit(); err != nil {
 		t.Fatal(err)
 	}
-	if got := storeContents(t, db.DB); !equalModels(got, now) {
+	if got := storeContents(t, db); !equalModels(got, now) {
 		t.Fatalf("the store holds %d records, expected %d, or others", len(got), len(now))
 	}
 }
@@ -291,7 +291,7 @@ func equalModels(a, b model) bool {
 	return slices.EqualFunc(a, b, func(x, y entry) bool { return bytes.Equal(x.key, y.key) && bytes.Equal(x.value, y.value) })
 }
 
-func storeContents(t testing.TB, r pebble.Reader) (m model) {
+func storeContents(t testing.TB, r store.Reader) (m model) {
 	t.Helper()
 	it, err := r.NewIter(nil)
 	if err != nil {

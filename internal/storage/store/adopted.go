@@ -42,7 +42,7 @@ func decodeAdopted(b []byte) (ident.Position, error) {
 // have come before the Raft log was reset to that snapshot. The caller passes this on when it opens the log, and then
 // calls ForgetAdoption.
 func (db *DB) Adopted() (bool, error) {
-	value, found, err := Get(db.DB, adoptedKey, "read the mark of an installed snapshot")
+	value, found, err := Get(db, adoptedKey, "read the mark of an installed snapshot")
 	if !found {
 		return false, err
 	}
@@ -58,7 +58,7 @@ func (db *DB) Adopted() (bool, error) {
 // The removal is flushed. Otherwise the loss of the manifest's last record could bring the mark back, and the log would
 // be reset again, losing its entries.
 func (db *DB) ForgetAdoption() error {
-	if _, found, err := Get(db.DB, adoptedKey, "read the mark of an installed snapshot"); !found {
+	if _, found, err := Get(db, adoptedKey, "read the mark of an installed snapshot"); !found {
 		return err
 	}
 	if err := db.Delete(adoptedKey, pebble.NoSync); err != nil {

@@ -72,11 +72,11 @@ func DecodeApplied(b []byte) (Applied, error) {
 }
 
 // Applied returns the latest applied record, flushed or not.
-func (db *DB) Applied() (Applied, error) { return ReadApplied(db.DB) }
+func (db *DB) Applied() (Applied, error) { return ReadApplied(db) }
 
 // ReadApplied returns the applied record of a snapshot, a batch or the store itself. Data and
 // record then belong to the same moment.
-func ReadApplied(r pebble.Reader) (Applied, error) {
+func ReadApplied(r Reader) (Applied, error) {
 	value, closer, err := r.Get(appliedKey)
 	if err != nil {
 		return Applied{}, WrapRead("read the applied record", err)

@@ -7,7 +7,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"math"
+	"slices"
 	"strings"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -80,66 +82,20 @@ func (a *monitor) depthFor(merge pebble.CompactionInfo) int {
 	return min(blobDepth+int(a.blobBytes.Load()/bytesPerDepth), a.maxBlobDepth)
 }
 
-// holdVersion returns Pebble's list of its current files, whose type Pebble does not export. current must be
-// db.DebugCurrentVersion. The list stays valid, and none of its files is removed, until release is called.
-func holdVersion[V comparable](db *DB, current func() V) (version V, release func(), err error) {
-	for {
-		version = current()
-		it, err := db.NewIter(nil)
-		if err != nil {
-			return version, nil, WrapRead("list the files of the store", err)
-		}
-		release = func() { _ = it.Close() } // it has read nothing, so it has no error
-		// An iterator holds the version that was current when it was opened. That is ours if it is still current.
-		if version == current() {
-			return version, release, nil
-		}
-		release()
-	}
-}
-
-// eachBlob calls visit for the current blob files, none of which is removed meanwhile.
+// eachBlob calls visit for the current blob files in the order of their ids. None is removed meanwhile.
 func (db *DB) eachBlob(visit func(TableFile)) error {
-	version, release, err := holdVersion(db, db.DebugCurrentVersion)
-	if err != nil {
-		return err
-	}
-	defer release()
-	for f := range version.BlobFiles.All() {
-		number := uint64(f.Physical.FileNum)
-		visit(TableFile{number, db.monitor.disk.blobPath(number), f.Physical.Size})
-	}
-	return nil
-}
-
-// blobFile describes a current blob file. The sizes of values are those before compression.
-type blobFile struct {
-	number     uint64 // in its name; it differs from the id once the file has been shrunk
-	values     uint64
-	referenced uint64 // the part of values to which tables refer
+	return db.withFiles(func(list fileList) {
+		for _, id := range slices.Sorted(maps.Keys(list.blobs)) {
+			f := list.blobs[id]
+			visit(TableFile{f.number, db.monitor.disk.blobPath(f.number), f.bytes})
+		}
+	})
 }
 
 // blobFiles returns the current blob files by the ids with which tables refer to them.
-func (db *DB) blobFiles() (map[uint64]blobFile, error) {
-	version, release, err := holdVersion(db, db.DebugCurrentVersion)
-	if err != nil {
-		return nil, err
-	}
-	defer release()
-	files := make(map[uint64]blobFile)
-	for f := range version.BlobFiles.All() {
-		files[uint64(f.FileID)] = blobFile{number: uint64(f.Physical.FileNum), values: f.Physical.ValueSize}
-	}
-	for _, level := range version.Levels {
-		for t := range level.All() {
-			for _, ref := range t.BlobReferences {
-				f := files[uint64(ref.FileID)]
-				f.referenced += ref.ValueSize
-				files[uint64(ref.FileID)] = f
-			}
-		}
-	}
-	return files, nil
+func (db *DB) blobFiles() (files map[uint64]blobFile, err error) {
+	err = db.withFiles(func(list fileList) { files = list.blobs })
+	return files, err
 }
 
 // noteBlobNumbers records the numbers of the files that have been shrunk, by their ids. addBlobSizes cannot ask Pebble

@@ -67,7 +67,7 @@ func mustAll(t *testing.T, errs ...error) {
 }
 
 func blobNames(db *DB) []string {
-	db.TestOnlyWaitForCleaning()
+	db.awaitCleaner()
 	names, _ := db.fs.List(db.dir)
 	slices.Sort(names)
 	return slices.DeleteFunc(names, func(name string) bool { return !isBlob(name) })
@@ -100,7 +100,7 @@ func TestBlobSpace(t *testing.T) {
 	if mustAll(t, db.Delete(filledKey(0), pebble.NoSync), reclaim(t, db)); !slices.Equal(before, blobNames(db)) {
 		t.Errorf("one deletion has replaced %v by %v", before, blobNames(db))
 	}
-	mustAll(t, db.Purge(t.Context(), func() error { db.TestOnlyWaitForCleaning(); return nil }))
+	mustAll(t, db.Purge(t.Context(), func() error { db.awaitCleaner(); return nil }))
 	if after := blobNames(db); slices.ContainsFunc(before, func(name string) bool { return slices.Contains(after, name) }) {
 		t.Errorf("a purge has left %v of %v", after, before)
 	}
@@ -113,12 +113,12 @@ func TestBlobSpace(t *testing.T) {
 	for deadline := time.Now().Add(time.Minute); disk.used() > full*6/10 && time.Now().Before(deadline); {
 		time.Sleep(time.Millisecond)
 	}
-	db.TestOnlyWaitForCleaning()
+	db.awaitCleaner()
 	if used, said := disk.used(), int64(db.Usage()); used > full*6/10 || said < used*9/10 || said > used*11/10 {
 		t.Errorf("%d of %d bytes are left, and the store says %d", used, full, said)
 	}
 	for i := range largeRecords {
-		if value, _, err := Get(db.DB, filledKey(i), "read"); err != nil || bytes.Equal(value, largeValue(i)) != (i%2 == 1) {
+		if value, _, err := Get(db, filledKey(i), "read"); err != nil || bytes.Equal(value, largeValue(i)) != (i%2 == 1) {
 			t.Errorf("record %d has %d bytes: %v", i, len(value), err)
 		}
 	}
@@ -191,7 +191,7 @@ func TestEveryBlobWriteFails(t *testing.T) {
 			}
 			db = testOpen(t, mem, Options{})
 			for i := range 2 {
-				value, found, err := Get(db.DB, filledKey(i), "read")
+				value, found, err := Get(db, filledKey(i), "read")
 				if err != nil || (found || merge || i == 0) && !bytes.Equal(value, largeValue(i)) {
 					t.Errorf("merge %v, operation %d: record %d has %d bytes: %v", merge, n, i, len(value), err)
 				}

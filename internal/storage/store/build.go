@@ -66,7 +66,7 @@ func Assemble(fs vfs.FS, dir string, id ident.Identity, tables []string) (err er
 	if err != nil {
 		return fmt.Errorf("assemble the store %s: %w", dir, err)
 	}
-	db := &DB{DB: pdb, fs: fs, dir: dir, monitor: a}
+	db := &DB{engine: pdb, fs: fs, dir: dir, monitor: a}
 	defer func() {
 		if closeErr := db.Close(false); err == nil && closeErr != nil {
 			err = fmt.Errorf("close the new store %s: %w", dir, closeErr)
@@ -84,7 +84,7 @@ func Assemble(fs vfs.FS, dir string, id ident.Identity, tables []string) (err er
 func (db *DB) ingest(id ident.Identity, tables []string) (err error) {
 	defer Recover(&err)
 	if len(tables) > 0 {
-		if err := db.Ingest(context.Background(), tables); err != nil {
+		if err := db.engine.Ingest(context.Background(), tables); err != nil {
 			return WrapRead("move the tables in", err)
 		}
 	}

@@ -84,5 +84,5 @@ func (db *DB) Visit(lower, upper []byte, f func(key, value []byte) error) error 
 		return err
 	}
 	defer db.Leave()
-	return Walk(db.DB, &pebble.IterOptions{LowerBound: lower, UpperBound: upper}, "walk over the store", f)
+	return Walk(db, &pebble.IterOptions{LowerBound: lower, UpperBound: upper}, "walk over the store", f)
 }

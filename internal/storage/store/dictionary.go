@@ -24,7 +24,7 @@ func DictionaryKey(id uint64) []byte {
 
 // Dictionaries reads the compression dictionaries of a store, and registers them with package dictionary, so that
 // compressed values can be read. The key of each ends in its 8-byte id and a zero byte.
-func Dictionaries(r pebble.Reader) (all []*dictionary.Dict, err error) {
+func Dictionaries(r Reader) (all []*dictionary.Dict, err error) {
 	upper := bytes.Clone(dictionaryKeys)
 	upper[len(upper)-1]++
 	bounds := &pebble.IterOptions{LowerBound: append(bytes.Clone(dictionaryKeys), 0), UpperBound: append(upper, 0)}

@@ -97,7 +97,7 @@ func (db *DB) measureRoom() error {
 	if !db.monitor.disk.scarce() {
 		return nil
 	}
-	db.TestOnlyWaitForCleaning() // despite its name, it only waits for the removals that are queued
+	db.awaitCleaner()
 	_, err := db.Garbage()
 	return err
 }

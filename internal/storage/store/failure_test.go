@@ -172,7 +172,7 @@ func TestFailedManifestRests(t *testing.T) {
 	}
 	err = func() (err error) {
 		defer func() { err = errors.Join(err, Recovered(recover())) }()
-		return db.Ingest(t.Context(), []string{"t"})
+		return db.engine.Ingest(t.Context(), []string{"t"})
 	}()
 	if n := later.Load(); n > 0 || !errors.Is(err, syscall.EIO) {
 		t.Errorf("after the failure the list was used %d times, and a table was taken in with %v", n, err)

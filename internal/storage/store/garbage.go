@@ -217,35 +217,24 @@ type blobUse struct {
 
 // blobUses returns the blobUse of each table, by its number.
 func (db *DB) blobUses() (map[uint64]blobUse, error) {
-	version, release, err := holdVersion(db, db.DebugCurrentVersion)
-	if err != nil {
+	var list fileList
+	if err := db.withFiles(func(current fileList) { list = current }); err != nil {
 		return nil, err
 	}
-	defer release()
-	referenced := make(map[uint64]uint64)
-	for _, level := range version.Levels {
-		for t := range level.All() {
-			for _, ref := range t.BlobReferences {
-				referenced[uint64(ref.FileID)] += ref.ValueSize
-			}
-		}
-	}
 	uses := make(map[uint64]blobUse)
-	for _, level := range version.Levels {
-		for t := range level.All() {
-			use := blobUse{depth: int(t.BlobReferenceDepth)}
-			for _, ref := range t.BlobReferences {
-				file, ok := version.BlobFiles.LookupPhysical(ref.FileID)
-				if !ok {
-					return nil, corrupted("the table %s refers to the unknown blob file %s", t.TableNum, ref.FileID)
-				}
-				share := part(file.Size, ref.ValueSize, referenced[uint64(ref.FileID)])
-				values := min(part(file.Size, ref.ValueSize, file.ValueSize), share)
-				use.values += values
-				use.waste += share - values
+	for _, t := range list.tables {
+		use := blobUse{depth: t.depth}
+		for _, ref := range t.references {
+			file, ok := list.blobs[ref.id]
+			if !ok {
+				return nil, corrupted("the table %06d refers to the unknown blob file B%06d", t.number, ref.id)
 			}
-			uses[uint64(t.TableNum)] = use
+			share := part(file.bytes, ref.values, file.referenced)
+			values := min(part(file.bytes, ref.values, file.values), share)
+			use.values += values
+			use.waste += share - values
 		}
+		uses[t.number] = use
 	}
 	return uses, nil
 }

@@ -39,7 +39,7 @@ func TestPinnedSpace(t *testing.T) {
 			mustAll(t, db.Delete(filledKey(i), pebble.NoSync))
 		}
 		mustAll(t, reclaim(t, db))
-		db.TestOnlyWaitForCleaning()
+		db.awaitCleaner()
 		if g, err := db.Garbage(); err != nil || g.Pinned < half*9/10 || g.Files < 2*half {
 			t.Errorf("beside the %s: %+v, %v", reader, g, err)
 		}
@@ -108,9 +108,9 @@ func TestRewritesKeepRecords(t *testing.T) {
 				mustAll(t, reclaim(t, db))
 			}
 		}
-		mustAll(t, db.Purge(t.Context(), func() error { db.TestOnlyWaitForCleaning(); return nil }))
+		mustAll(t, db.Purge(t.Context(), func() error { db.awaitCleaner(); return nil }))
 		for key, want := range ledger {
-			if got, _, err := Get(db.DB, []byte(key), "read"); err != nil || !bytes.Equal(got, want) {
+			if got, _, err := Get(db, []byte(key), "read"); err != nil || !bytes.Equal(got, want) {
 				t.Fatalf("seed %d: %q has %d bytes instead of %d: %v", seed, key, len(got), len(want), err)
 			}
 		}

@@ -72,16 +72,16 @@ func TestLocalRecordLayouts(t *testing.T) {
 	mustAll(t, err)
 	defer db.Close(false)
 	mustAll(t, db.SetPurgedAfter(0x0102))
-	purged, _, err := Get(db.DB, purgedKey, "read the record")
+	purged, _, err := Get(db, purgedKey, "read the record")
 	mustAll(t, err)
 	golden(t, "local-purged-1.bin", slices.Concat(purgedKey, purged))
-	if mark, ok, err := PurgedAfter(db.DB); mark != 0x0102 || !ok {
+	if mark, ok, err := PurgedAfter(db); mark != 0x0102 || !ok {
 		t.Errorf("the purge reads as %#x, %v", mark, err)
 	}
 
 	db.UseBlobs()
 	mustAll(t, separateAll(t, db))
-	separated, found, err := Get(db.DB, separatedKey, "read the record")
+	separated, found, err := Get(db, separatedKey, "read the record")
 	if !found {
 		t.Errorf("the search for large values has left no record: %v", err)
 	}

@@ -40,5 +40,5 @@ func (l *Load) Add(tables ...*TableWriter) (err error) {
 	if err != nil {
 		return err
 	}
-	return WrapRead("move tables in", l.db.Ingest(context.Background(), paths))
+	return WrapRead("move tables in", l.db.engine.Ingest(context.Background(), paths))
 }

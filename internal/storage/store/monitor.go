@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"runtime"
-	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -169,23 +167,6 @@ func fatalError(format string, args []any) error {
 	return fmt.Errorf(format, args...)
 }
 
-// onPebbleGoroutine reports whether Pebble started the current goroutine. Its outermost function is
-// then one of Pebble's.
-func onPebbleGoroutine() bool {
-	pcs := make([]uintptr, 256)
-	frames := runtime.CallersFrames(pcs[:runtime.Callers(0, pcs)])
-	outermost := ""
-	for {
-		f, more := frames.Next()
-		if f.Function != "" && f.Function != "runtime.goexit" {
-			outermost = f.Function
-		}
-		if !more {
-			return strings.HasPrefix(outermost, "github.com/cockroachdb/pebble/")
-		}
-	}
-}
-
 // openPebble opens a database. Opening may flush, and Pebble waits for that flush even if the
 // goroutine of the flush has been ended. So Pebble opens on a goroutine of its own, the only one
 // that this package starts. If the flush fails that way, that goroutine is abandoned.
@@ -232,7 +213,7 @@ func openRecovering(dir string, p *pebble.Options) (db *pebble.DB, err error) {
 		return db, nil
 	case errors.Is(err, pebble.ErrDBDoesNotExist):
 		return nil, ErrAbsent
-	case strings.Contains(err.Error(), "lock held by current process"), strings.Contains(err.Error(), "resource temporarily unavailable"):
+	case isLocked(err):
 		return nil, fmt.Errorf("%w: %w", ErrLocked, err)
 	}
 	if isNotExist(err) {
@@ -242,17 +223,3 @@ func openRecovering(dir string, p *pebble.Options) (db *pebble.DB, err error) {
 }
 
 func isNotExist(err error) bool { return errors.Is(err, fs.ErrNotExist) }
-
-// blockOffset returns the offset in Pebble's message "block <offset>/<length>: … checksum mismatch", or -1.
-func blockOffset(err error) int64 {
-	if err == nil {
-		return -1
-	}
-	_, rest, _ := strings.Cut(err.Error(), "block ")
-	digits, _, ok := strings.Cut(rest, "/")
-	offset, err := strconv.ParseInt(digits, 10, 64)
-	if !ok || err != nil {
-		return -1
-	}
-	return offset
-}

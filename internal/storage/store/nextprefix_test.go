@@ -66,7 +66,7 @@ func storeWithRangeDeletions(t *testing.T) (_ *vfs.MemFS, newest []string) {
 		switch i % 10 {
 		case 0:
 			from, to := AppendKey(nil, FamilyVersion, name(i)), AppendKey(nil, FamilyVersion, name(i+9))
-			err = errors.Join(err, db.DeleteRange(from, to, pebble.NoSync))
+			err = errors.Join(err, db.engine.DeleteRange(from, to, pebble.NoSync))
 		case 5: // stays deleted
 		case 9:
 			newest = append(newest, string(versionKey(name(i), 1)))

@@ -29,7 +29,7 @@ func (db *DB) SetPurgedAfter(mark uint64) (err error) {
 }
 
 // PurgedAfter returns the mark that SetPurgedAfter has recorded. ok is false if there is none.
-func PurgedAfter(r pebble.Reader) (mark uint64, ok bool, err error) {
+func PurgedAfter(r Reader) (mark uint64, ok bool, err error) {
 	b, found, err := Get(r, purgedKey, "read the record of the last purge")
 	if !found {
 		return 0, false, err

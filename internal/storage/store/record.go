@@ -11,7 +11,7 @@ import (
 
 // Get returns a copy of the value of a key in a store, a snapshot or a batch. found is false if there is none, and
 // after an error. doing describes the read for errors.
-func Get(r pebble.Reader, key []byte, doing string) (value []byte, found bool, err error) {
+func Get(r Reader, key []byte, doing string) (value []byte, found bool, err error) {
 	value, closer, err := r.Get(key)
 	if errors.Is(err, pebble.ErrNotFound) {
 		return nil, false, nil
@@ -25,7 +25,7 @@ func Get(r pebble.Reader, key []byte, doing string) (value []byte, found bool, e
 
 // Walk calls visit with each record within the bounds of o, in order. key and value are valid during the call. An
 // error of visit ends the walk and is returned as it is. doing describes the read for other errors.
-func Walk(r pebble.Reader, o *pebble.IterOptions, doing string, visit func(key, value []byte) error) error {
+func Walk(r Reader, o *pebble.IterOptions, doing string, visit func(key, value []byte) error) error {
 	it, err := r.NewIter(o)
 	if err != nil {
 		return WrapRead(doing, err)

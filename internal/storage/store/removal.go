@@ -125,7 +125,7 @@ func (r *Removal) Commit(ctx context.Context) (err error) {
 	if err := r.db.Set(removalMark, nil, pebble.NoSync); err != nil {
 		return WrapRead("commit the mark of a removal", err)
 	}
-	if err := r.db.Ingest(ctx, r.tables); err != nil {
+	if err := r.db.engine.Ingest(ctx, r.tables); err != nil {
 		return WrapRead("move the tables of a removal in", err)
 	}
 	r.tables = nil

@@ -29,7 +29,7 @@ func TestRemoval(t *testing.T) {
 		t.Fatal(err)
 	}
 	_ = db.Merge(context.Background())
-	names := func(r pebble.Reader) string {
+	names := func(r Reader) string {
 		t.Helper()
 		it, err := r.NewIter(FamilyOptions(FamilyVersion))
 		if err != nil {
@@ -54,11 +54,11 @@ func TestRemoval(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if remove(false); names(db.DB) != "abcde" {
-		t.Errorf("without a commit %q are left", names(db.DB))
+	if remove(false); names(db) != "abcde" {
+		t.Errorf("without a commit %q are left", names(db))
 	}
-	if remove(true); names(db.DB) != "be" || names(before) != "abcde" {
-		t.Errorf("%q are left, and who looked before sees %q", names(db.DB), names(before))
+	if remove(true); names(db) != "be" || names(before) != "abcde" {
+		t.Errorf("%q are left, and who looked before sees %q", names(db), names(before))
 	}
 	if value, closer, err := db.Get(AppendKey(nil, FamilyLease, "x")); err != nil || string(value) != "x" {
 		t.Errorf("what was set is %q, %v", value, err)
@@ -68,8 +68,8 @@ func TestRemoval(t *testing.T) {
 	if err := errors.Join(before.Close(), db.Flush()); err != nil {
 		t.Fatal(err)
 	}
-	if names(db.DB) != "be" {
-		t.Errorf("after a flush %q are left", names(db.DB))
+	if names(db) != "be" {
+		t.Errorf("after a flush %q are left", names(db))
 	}
 	if left := leftovers(t, fs); len(left) > 0 {
 		t.Errorf("%q are left over", left)
@@ -83,8 +83,8 @@ func TestRemoval(t *testing.T) {
 		t.Fatalf("the table of a removal is not among %q", leftovers(t, fs))
 	}
 	db = testOpen(t, fs, Options{})
-	if left := leftovers(t, fs); len(left) > 0 || names(db.DB) != "be" {
-		t.Errorf("after opening %q are left over, and the store holds %q", left, names(db.DB))
+	if left := leftovers(t, fs); len(left) > 0 || names(db) != "be" {
+		t.Errorf("after opening %q are left over, and the store holds %q", left, names(db))
 	}
 }
 

@@ -59,7 +59,7 @@ func (db *DB) deleteRangeKeys(keys pebble.KeyRange) (err error) {
 	if prefix := end[:Split(end)]; len(prefix) < len(end) {
 		end = immediateSuccessor(nil, prefix)
 	}
-	return WrapRead("mark tables for a merge", db.RangeKeyDelete(start, end, pebble.NoSync))
+	return WrapRead("mark tables for a merge", db.engine.RangeKeyDelete(start, end, pebble.NoSync))
 }
 
 // inlines reports whether a new table that begins with key must hold its large values itself. r may be nil.

@@ -77,7 +77,7 @@ func filled(t *testing.T, disk *smallDisk) *DB {
 	if err := db.Compact(t.Context(), firstKey, lastKey, false); err != nil {
 		t.Fatal(err)
 	}
-	db.TestOnlyWaitForCleaning()
+	db.awaitCleaner()
 	return db
 }
 
@@ -105,10 +105,10 @@ func TestMergeOnAFullDisk(t *testing.T) {
 			}
 			err := reclaim(t, db)
 			for try := 0; errors.Is(err, ErrNoRoom) && try < 20; try++ { // old tables are removed in the background
-				db.TestOnlyWaitForCleaning()
+				db.awaitCleaner()
 				err = reclaim(t, db)
 			}
-			db.TestOnlyWaitForCleaning()
+			db.awaitCleaner()
 			if after := disk.used(); err != nil || after > before*85/100 || disk.full.Load() {
 				t.Errorf("%d of %d bytes are left, the disk was full: %v; %v", after, before, disk.full.Load(), err)
 			}

@@ -40,7 +40,7 @@ func decodeScrubbed(b []byte) (Scrubbed, error) {
 
 // Scrubbed returns the record. ok is false if the store has none yet.
 func (db *DB) Scrubbed() (s Scrubbed, ok bool, err error) {
-	value, found, err := Get(db.DB, scrubbedKey, "read the scrub's progress")
+	value, found, err := Get(db, scrubbedKey, "read the scrub's progress")
 	if !found {
 		return Scrubbed{}, false, err
 	}

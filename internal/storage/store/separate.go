@@ -41,7 +41,7 @@ func (db *DB) SeparateStep(ctx context.Context, rest func()) (err error) {
 	defer Recover(&err)
 	s := &db.separation
 	if s.next == nil {
-		if _, found, err := Get(db.DB, separatedKey, "read whether large values are separated"); found || err != nil {
+		if _, found, err := Get(db, separatedKey, "read whether large values are separated"); found || err != nil {
 			s.done.Store(found)
 			return err
 		}

@@ -39,7 +39,7 @@ func withWaste(t *testing.T, fs vfs.FS, records int) {
 func checkOddRecords(t *testing.T, db *DB, records int) {
 	t.Helper()
 	for i := range records {
-		value, found, err := Get(db.DB, filledKey(i), "read")
+		value, found, err := Get(db, filledKey(i), "read")
 		if err != nil || found != (i%2 == 1) || found && !bytes.Equal(value, largeValue(i)) {
 			t.Fatalf("record %d has %d bytes: %v", i, len(value), err)
 		}
@@ -183,7 +183,7 @@ func TestShrinkingLeavesRoom(t *testing.T) {
 	disk := newSmallDisk(1 << 40)
 	withWaste(t, disk, records)
 	db := testOpen(t, disk, shrinkOptions)
-	db.TestOnlyWaitForCleaning()
+	db.awaitCleaner()
 	before := disk.used()
 	disk.size.Store(before + free)
 	it, err := db.NewIter(nil)
@@ -226,7 +226,7 @@ func TestShrunkFiles(t *testing.T) {
 		t.Errorf("the tables with their values have only %d bytes", size)
 	}
 	mustAll(t, db.Delete(filledKey(records-1), pebble.NoSync))
-	mustAll(t, db.Purge(t.Context(), func() error { db.TestOnlyWaitForCleaning(); return nil }), db.Close(true))
+	mustAll(t, db.Purge(t.Context(), func() error { db.awaitCleaner(); return nil }), db.Close(true))
 	db = testOpen(t, fs, shrinkOptions)
 	if m := db.Metrics().BlobFiles; m.ValueSize != (records/2-1)*3*LargeValueBytes {
 		t.Errorf("after the purge the blob files have %+v", m)

@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"runtime"
-	"strings"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -125,24 +123,8 @@ func (a *monitor) abandonShrinking(err error) {
 	a.shrinker.end(err)
 }
 
-// haltShrinking is abandonShrinking on the goroutine of Pebble's rewriter, and never returns. That goroutine cannot
-// even be ended: one of its deferred calls panics unless the copy was completed. It holds no lock while it copies, so
-// the member can report the failure and stop.
+// haltShrinking is abandonShrinking on the goroutine of Pebble's rewriter, and never returns.
 func (a *monitor) haltShrinking(err error) {
 	a.abandonShrinking(err)
-	select {}
-}
-
-// calledByRewriter reports whether Pebble's blob file rewriter is among the callers. It reads through the same open
-// file as all other readers, so nothing else tells it from them.
-func calledByRewriter() bool {
-	pcs := make([]uintptr, 64)
-	frames := runtime.CallersFrames(pcs[:runtime.Callers(0, pcs)])
-	for more := true; more; {
-		var frame runtime.Frame
-		if frame, more = frames.Next(); strings.Contains(frame.Function, "blob.(*FileRewriter).") {
-			return true
-		}
-	}
-	return false
+	blockRewriter()
 }

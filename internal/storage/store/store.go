@@ -40,7 +40,8 @@
 //	01 | index u64 | term u64 | crc32c u32
 //
 // Use: call Create once and Open at every start. Write through package batch, read through Snapshot
-// and Pebble's iterators, call Flush when the log has grown, and Close at the end.
+// and Pebble's iterators, call Flush when the log has grown, and Close at the end. engine.go has the methods of Pebble
+// that other packages may call, and internals.go what this package assumes beyond Pebble's documentation.
 package store
 
 import (
@@ -48,7 +49,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -61,12 +61,11 @@ import (
 // The identity record names the cluster, member and data directory of the store. The applied record names the last Raft
 // entry in it. A monitor keeps the store's first failure. A merge is a compaction of Pebble, not one of etcd.
 
-// DB is an open store. Reads and writes use Pebble's own methods; the methods that DB defines
-// itself replace those of Pebble. Any number of readers may use it beside one writer.
+// DB is an open store. Any number of readers may use it beside one writer.
 type DB struct {
-	*pebble.DB
 	Identity ident.Identity
 
+	engine   *pebble.DB // other packages get only the methods in engine.go
 	fs       vfs.FS
 	dir      string
 	monitor  *monitor
@@ -95,7 +94,7 @@ func Create(fs vfs.FS, dir string, id ident.Identity, genesis func(set func(key,
 	if err != nil {
 		return fmt.Errorf("create the store %s: %w", dir, err)
 	}
-	if err := writeGenesis(&DB{DB: db, monitor: a}, id, genesis); err != nil {
+	if err := writeGenesis(&DB{engine: db, monitor: a}, id, genesis); err != nil {
 		return errors.Join(fmt.Errorf("create the store %s: %w", dir, err), a.close(db))
 	}
 	if err := a.close(db); err != nil {
@@ -153,7 +152,7 @@ func open(fs vfs.FS, dir string, o Options, readOnly bool) (*DB, error) {
 	}
 	err = db.verify()
 	if err == nil {
-		_, err = Dictionaries(db.DB)
+		_, err = Dictionaries(db)
 	}
 	if err != nil {
 		db.Close(false) // its error would repeat err
@@ -179,7 +178,7 @@ func openUnverified(fs vfs.FS, dir string, o Options, readOnly bool) (*DB, error
 	}
 	a.spans.db.Store(pdb)
 	return &DB{
-		DB: pdb, fs: fs, dir: dir, monitor: a,
+		engine: pdb, fs: fs, dir: dir, monitor: a,
 		manual: o.ManualCompactions && !o.ManualReclaims, canShrink: !o.ManualCompactions,
 		readers: readers{none: make(chan struct{}, 1)},
 	}, nil
@@ -193,7 +192,7 @@ func checkPresent(fs vfs.FS, dir string) error {
 	case err != nil && pebble.IsCorruptionError(err):
 		return fmt.Errorf("check the store %s: %w", dir, asCorruption(err))
 	case err == nil && desc.Exists && desc.FormatMajorVersion > FormatMajorVersion,
-		err != nil && strings.Contains(err.Error(), "unknown format major version"):
+		err != nil && isUnknownFormat(err):
 		return fmt.Errorf("%w: the table format of %s is newer than this build writes; start it with that version or a later one", ErrNewer, dir)
 	case err != nil && !errors.Is(err, vfs.ErrUnsupported) && !isNotExist(err):
 		return fmt.Errorf("check the store %s: %w", dir, err)
@@ -209,7 +208,7 @@ func checkPresent(fs vfs.FS, dir string) error {
 // verify checks that the store was completely created: it must have an identity record, which is loaded into
 // db.Identity, an applied record, this build's table format, and all its blob files.
 func (db *DB) verify() error {
-	value, found, err := Get(db.DB, identityKey, "read the identity record")
+	value, found, err := Get(db, identityKey, "read the identity record")
 	if !found {
 		return cmp.Or(err, ErrUnfinished)
 	}
@@ -219,7 +218,7 @@ func (db *DB) verify() error {
 	if _, err := db.Applied(); err != nil {
 		return err
 	}
-	if v := db.FormatMajorVersion(); v != FormatMajorVersion {
+	if v := db.engine.FormatMajorVersion(); v != FormatMajorVersion {
 		return fmt.Errorf("%w: its table format is %d, this build writes %d", ErrNewer, v, FormatMajorVersion)
 	}
 	return errors.Join(db.verifyBlobs(), db.noteBlobNumbers())
@@ -245,7 +244,7 @@ func (db *DB) AsyncFlush() (<-chan struct{}, error) {
 	if err := db.monitor.err(); err != nil {
 		return nil, err
 	}
-	done, err := db.DB.AsyncFlush()
+	done, err := db.engine.AsyncFlush()
 	return done, WrapRead("start a flush of the store", err)
 }
 
@@ -323,7 +322,7 @@ func (db *DB) Close(flush bool) error {
 		if flush {
 			db.closeErr = db.Flush()
 		}
-		db.closeErr = errors.Join(db.closeErr, db.monitor.close(db.DB))
+		db.closeErr = errors.Join(db.closeErr, db.monitor.close(db.engine))
 	})
 	return db.closeErr
 }

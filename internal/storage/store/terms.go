@@ -46,7 +46,7 @@ func DecodeTermBounds(b []byte) (t TermBounds) {
 
 // TermBounds returns what AddTermBounds has recorded.
 func (db *DB) TermBounds() (TermBounds, error) {
-	b, _, err := Get(db.DB, termBoundsKey, "read the record of the terms")
+	b, _, err := Get(db, termBoundsKey, "read the record of the terms")
 	return DecodeTermBounds(b), err
 }
 

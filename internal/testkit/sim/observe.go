@@ -39,7 +39,7 @@ func (w *World) countDictionaries() {
 		if err != nil {
 			continue
 		}
-		if all, err := store.Dictionaries(held.DB.DB); err == nil && len(all) > 0 {
+		if all, err := store.Dictionaries(held.DB); err == nil && len(all) > 0 {
 			w.count("members with packed values")
 			if h.life.member().Dir().Encrypted() {
 				w.count("encrypted members with packed values")

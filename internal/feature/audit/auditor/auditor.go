@@ -236,7 +236,7 @@ func (a *Auditor) changelogSize() (size uint64, floor ident.Index, err error) {
 		return 0, 0, err
 	}
 	defer h.Release()
-	if floor, _, err = changelog.Floor(h.DB.DB); err != nil {
+	if floor, _, err = changelog.Floor(h.DB); err != nil {
 		return 0, 0, err
 	}
 	size, err = h.DB.EstimateDiskUsage(changelog.AppendKey(nil, 0), changelog.AppendKey(nil, a.node.Applied().Position.Index))

@@ -243,7 +243,7 @@ func (w *writer) write(l *auditlog.Line) error {
 
 // skipGap moves w.read past the entries whose changelog records were deleted or never made. It says so in an AuditGap line,
 // unless the file is new.
-func (w *writer) skipGap(snapshot pebble.Reader, applied store.Applied) error {
+func (w *writer) skipGap(snapshot store.Reader, applied store.Applied) error {
 	floor, _, err := changelog.Floor(snapshot)
 	if err != nil || floor <= w.read {
 		return err

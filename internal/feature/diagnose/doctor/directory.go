@@ -331,7 +331,7 @@ func CheckStore(ctx context.Context, db *store.DB, report func(problem string)) 
 	if err := kv.Check(ctx, report); err != nil {
 		return nil, err
 	}
-	if _, err := auth.Open(db.DB); err != nil {
+	if _, err := auth.Open(db); err != nil {
 		return nil, err
 	}
 	leases, err := lease.Open(db)

@@ -542,7 +542,7 @@ func forgetVersion(t testing.TB, dir string) {
 	}); err != nil {
 		t.Fatal(err)
 	}
-	if err := db.DB.Delete(first, pebble.NoSync); err != nil {
+	if err := db.Delete(first, pebble.NoSync); err != nil {
 		t.Fatal(err)
 	}
 	if err := errors.Join(db.Close(true), d.Close()); err != nil {

@@ -42,7 +42,7 @@ func TestRestoredRecordsGolden(t *testing.T) {
 		const folder = "00000000000000ab" // stands for the random one
 		written := ""
 		for _, key := range [][]byte{archive.RestoredKey, archive.RestoredRevisionKey} {
-			value, _, err := store.Get(db.DB, key, "read a record")
+			value, _, err := store.Get(db, key, "read a record")
 			check(t, err)
 			written += fmt.Sprintf("%q %q\n", key, strings.Replace(string(value), plan.Timeline.Folder, folder, 1))
 		}

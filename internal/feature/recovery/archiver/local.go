@@ -42,7 +42,7 @@ func AbandonTimeline(db *store.DB) error {
 // there. The next timeline then tells that, as after a restore. So nobody takes the later revisions of the old one for
 // this cluster's past.
 func MarkRecovered(db *store.DB, jump archive.Jump) error {
-	value, _, err := store.Get(db.DB, recordKey, "read the archive's position")
+	value, _, err := store.Get(db, recordKey, "read the archive's position")
 	if err != nil {
 		return err
 	}
@@ -90,7 +90,7 @@ func (a *Archiver) readLocal(key []byte) (value []byte, there bool, err error) {
 		return nil, false, err
 	}
 	defer h.Release()
-	return store.Get(h.DB.DB, key, "read the archive's position")
+	return store.Get(h.DB, key, "read the archive's position")
 }
 
 // saveTimeline records the timeline in this member's store.

@@ -29,7 +29,7 @@ type recordState struct {
 // diff returns a row, at the log index at, for each record that was changed or deleted since the last call. The first
 // call returns all records, and for each family a marker row, whose key is the family's byte. It voids what older files
 // hold of that family.
-func (r *recordTracker) diff(v pebble.Reader, at ident.Index) ([]archive.Row, error) {
+func (r *recordTracker) diff(v store.Reader, at ident.Index) ([]archive.Row, error) {
 	var rows []archive.Row
 	if r.last == nil {
 		r.last = map[string]recordState{}
@@ -61,7 +61,7 @@ func (r *recordTracker) diff(v pebble.Reader, at ident.Index) ([]archive.Row, er
 }
 
 // eachRecord visits the records of store.ClassRecords in a snapshot, in the order of their keys.
-func eachRecord(v pebble.Reader, visit func(key, value []byte) error) (err error) {
+func eachRecord(v store.Reader, visit func(key, value []byte) error) (err error) {
 	for _, family := range store.FamiliesOf(store.ClassRecords) {
 		switch family {
 		case store.FamilyAuth:
@@ -79,7 +79,7 @@ func eachRecord(v pebble.Reader, visit func(key, value []byte) error) (err error
 }
 
 // eachAuthRecord visits the users and roles. Tokens are left out, because they are valid in one cluster only.
-func eachAuthRecord(v pebble.Reader, visit func(key, value []byte) error) error {
+func eachAuthRecord(v store.Reader, visit func(key, value []byte) error) error {
 	first, end := store.FamilyBounds(store.FamilyAuth)
 	tokens, afterTokens := auth.TokenBounds()
 	for _, bounds := range []*pebble.IterOptions{{LowerBound: first, UpperBound: tokens}, {LowerBound: afterTokens, UpperBound: end}} {
@@ -91,7 +91,7 @@ func eachAuthRecord(v pebble.Reader, visit func(key, value []byte) error) error 
 }
 
 // eachLease visits the leases without their deadlines, because a restore gives them new ones.
-func eachLease(v pebble.Reader, visit func(key, value []byte) error) error {
+func eachLease(v store.Reader, visit func(key, value []byte) error) error {
 	return lease.EachRecord(v, func(l lease.Lease) (err error) {
 		l.Deadline = 0
 		lease.Write(func(key, value []byte) { err = errors.Join(err, visit(key, value)) }, l)

@@ -137,7 +137,7 @@ func (b *storeBuilder) finalize(revertTo ident.Revision) error {
 	if err != nil {
 		return err
 	}
-	users, err := auth.Open(b.db.DB)
+	users, err := auth.Open(b.db)
 	if err != nil {
 		return err
 	}
@@ -159,7 +159,7 @@ const OrphanTTL = 60
 // the revision.
 func (b *storeBuilder) revertKeys(revision ident.Revision) error {
 	known := map[ident.LeaseID]bool{}
-	if err := lease.EachRecord(b.db.DB, func(l lease.Lease) error { known[l.ID] = true; return nil }); err != nil {
+	if err := lease.EachRecord(b.db, func(l lease.Lease) error { known[l.ID] = true; return nil }); err != nil {
 		return err
 	}
 	b.danglingLeases = map[ident.LeaseID]bool{}
@@ -191,7 +191,7 @@ func (b *storeBuilder) rebuildLeases() (mvcc.Counts, error) {
 	}
 	known := map[ident.LeaseID]bool{}
 	// The walk sees the leases as they are before the batch is committed.
-	err := lease.EachRecord(b.db.DB, func(l lease.Lease) error {
+	err := lease.EachRecord(b.db, func(l lease.Lease) error {
 		l.Deadline, known[l.ID] = uint64(l.TTL)*1e9, true
 		lease.Write(set, l)
 		return failed
