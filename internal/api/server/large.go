@@ -31,9 +31,6 @@ const (
 	maxSlotHold   = 25 * time.Millisecond
 )
 
-// listThrottle sets the pause after a list while writers wait.
-var listThrottle = throttle.Share{PauseFactor: 1, MaxPause: 20 * time.Millisecond}
-
 func newListGate(writers *throttle.Writers) listGate {
 	return listGate{writers, semaphore.NewWeighted(listWindow), semaphore.NewWeighted(int64(max(1, runtime.GOMAXPROCS(0)/2)))}
 }
@@ -75,7 +72,7 @@ func (g *listGate) hold(ctx context.Context, from *semaphore.Weighted, n int64, 
 		switch {
 		case !overdue.Stop(): // already released
 		case from == g.slots && g.writers.Waiting():
-			time.AfterFunc(listThrottle.After(time.Since(began)), release)
+			time.AfterFunc(throttle.Lists.After(time.Since(began)), release)
 		default:
 			release()
 		}

@@ -5,22 +5,17 @@ import (
 	"context"
 	"io"
 	"runtime"
-	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"holdfast/internal/api/access"
 	"holdfast/internal/api/grpcserver"
 	"holdfast/internal/api/rpcerror"
-	"holdfast/internal/lib/throttle"
 	"holdfast/internal/state/machine"
 )
 
 // The budget limits the memory of all large answers until their clients have read them. A permit ends a response when
 // its caller loses the right to read it.
-
-// lazyThrottle sets the pauses of all lazy answers together while writers wait.
-var lazyThrottle = throttle.Share{PauseFactor: 1, MaxPause: 5 * time.Millisecond, MinWork: 2 * time.Millisecond}
 
 // lazyBody is a response whose rows are encoded from a view while the client reads it. One
 // goroutine reads and then closes it.

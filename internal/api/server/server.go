@@ -53,6 +53,7 @@ import (
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/listener"
 	"holdfast/internal/lib/metric"
+	"holdfast/internal/lib/throttle"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/lease"
 	"holdfast/internal/state/machine"
@@ -191,7 +192,7 @@ func New(n Node, o Options) *Server {
 		RelayFailed: func() { s.monitor.moveStreams() },
 		Panicked:    func(cause any) { s.stopAfterPanic(pb.Lease_LeaseKeepAlive_FullMethodName, cause) },
 	})
-	s.large = largeAnswers{s: s, work: o.Writers.Work(lazyThrottle), open: map[*lazyBody]struct{}{}}
+	s.large = largeAnswers{s: s, work: o.Writers.Work(throttle.LazyAnswers), open: map[*lazyBody]struct{}{}}
 	s.large.limiter = newBudgetLimiter(n.KV(), "large answers", lazyBytes, minLazyAnswers)
 	budget, _ := n.KV().AnswerBudget()
 	s.large.chunks = newChunkMemory(budget)

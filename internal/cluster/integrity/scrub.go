@@ -18,9 +18,6 @@ import (
 // it was written and that no client reads. It reads tables without any cache. It reads records through Pebble's block
 // cache, which one pass over everything does not flush, and leaves the row cache alone.
 
-// scrubThrottle lets the scrubber take at most a fiftieth of a processor, whether writers wait or not.
-var scrubThrottle = throttle.Share{PauseFactor: 49, MaxPause: time.Minute}
-
 // scrubStartDelay is how long the scrubber waits after a start, so that it does not compete with the work of the start.
 const scrubStartDelay = time.Minute
 
@@ -74,7 +71,7 @@ func (g *Guard) scrub(ctx context.Context) error {
 	}
 	started := g.node.Clock.Now()
 	wait := func(d time.Duration) error { return node.Sleep(ctx, g.node.Clock, d) }
-	reading := &readThrottle{guard: g, store: h, Scan: throttle.Scan{Share: scrubThrottle, Now: g.node.Clock.Now, Wait: wait, Resumed: started}}
+	reading := &readThrottle{guard: g, store: h, Scan: throttle.Scan{Share: throttle.Scrubbing, Now: g.node.Clock.Now, Wait: wait, Resumed: started}}
 	if err := g.scrubTables(db, &progress, reading); err != nil {
 		return err
 	}
@@ -153,7 +150,7 @@ type readThrottle struct {
 	bytes int64
 }
 
-// pause is called before a piece of this many bytes is read. It sleeps as long as ScrubBytes and scrubThrottle demand,
+// pause is called before a piece of this many bytes is read. It sleeps as long as ScrubBytes and throttle.Scrubbing demand,
 // and returns errInterrupted if the node stops or the store was replaced.
 func (r *readThrottle) pause(bytes int) error {
 	r.bytes += int64(bytes)

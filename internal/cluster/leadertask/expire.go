@@ -26,10 +26,6 @@ const (
 	fastBatch  = time.Millisecond
 )
 
-// expireThrottle sets the pause after a batch of expired leases. No client waits for the end of a lease as it waits for
-// a put, and the processors that sort these changes into the store also serve the clients.
-var expireThrottle = throttle.Share{PauseFactor: 1, MaxPause: 20 * time.Millisecond}
-
 // expire revokes, in batches, all leases whose deadline and grace period have passed at the cluster time now, as far
 // as their keys fit on the disks. It returns false if a proposal failed or ctx ended. If this member still leads at a
 // later turn, it tries again.
@@ -87,7 +83,7 @@ func (c *expiry) readAhead(ctx context.Context, ids []ident.LeaseID) int {
 			began := c.Clock.Now()
 			c.Node.Warm(piece)
 			c.Node.KeepTime() // this may take long, and the cluster time must be logged meanwhile (leadertask.K2)
-			_ = node.Sleep(ctx, c.Clock, expireThrottle.After(c.Clock.Now()-began))
+			_ = node.Sleep(ctx, c.Clock, throttle.Expiry.After(c.Clock.Now()-began))
 		}
 		if read += len(keys); read >= aheadTotalKeys {
 			return i + 1
@@ -114,6 +110,6 @@ func (c *expiry) revoke(ctx context.Context, ids []ident.LeaseID) bool {
 	case took < fastBatch && len(ids) == c.batch:
 		c.batch = min(c.batch*2, maxBatch)
 	}
-	_ = node.Sleep(ctx, c.Clock, expireThrottle.After(took))
+	_ = node.Sleep(ctx, c.Clock, throttle.Expiry.After(took))
 	return true
 }

@@ -26,10 +26,6 @@ type maintenance struct {
 	node *Node
 }
 
-// sweepThrottle sets the pauses of background work while writers wait. Without pauses, a background
-// goroutine would take one of the two processors of a small machine.
-var sweepThrottle = throttle.Share{PauseFactor: 3, MaxPause: 50 * time.Millisecond, MinWork: 500 * time.Microsecond}
-
 // defaultSweepPause is the pause between two steps of a sweep if --compaction-sleep-interval is 0.
 const defaultSweepPause = 10 * time.Millisecond
 
@@ -129,7 +125,7 @@ func (m maintenance) sweep() error {
 // deleteVersions deletes the invisible versions, either all at once or in small steps with pauses.
 func (m maintenance) deleteVersions() error {
 	n := m.node
-	work := n.Writers.UrgentWork(sweepThrottle, m.urgency)
+	work := n.Writers.UrgentWork(throttle.Maintenance, m.urgency)
 	rest := func() { work.Pause(m.ctx) }
 	// Rewrite and Prune may do all of the work, a part or nothing. CompactStep does the rest.
 	_, err := m.KV.Rewrite(rest, n.applier.park)
@@ -187,7 +183,7 @@ func (m maintenance) countKeys() error {
 		return nil // the store that replaces a damaged one is counted
 	}
 	defer m.node.Space.requestCheck()
-	work := m.node.Writers.UrgentWork(sweepThrottle, m.urgency)
+	work := m.node.Writers.UrgentWork(throttle.Maintenance, m.urgency)
 	return m.machine.CountKeys(func() error {
 		work.Pause(m.ctx)
 		return m.ctx.Err()
@@ -201,7 +197,7 @@ func (m maintenance) index() error {
 		return nil
 	}
 	n := m.node
-	started, work := n.now(), n.Writers.Work(sweepThrottle)
+	started, work := n.now(), n.Writers.Work(throttle.Maintenance)
 	keys, bytes, err := m.KV.IndexKeys(func() error {
 		work.Pause(m.ctx)
 		return m.ctx.Err()

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/lib/throttle"
 	"holdfast/internal/state/machine"
 	"holdfast/internal/state/mvcc"
 	"holdfast/internal/storage/store"
@@ -145,7 +146,7 @@ func (p *purge) keepFree() uint64 {
 // purgeRecords deletes the records that have text of compacted versions, such as compression dictionaries.
 func (p *purge) purgeRecords() error {
 	n := p.node
-	work := n.Writers.Work(sweepThrottle)
+	work := n.Writers.Work(throttle.Maintenance)
 	return p.KV.Purge(p.ctx, mvcc.PurgeOptions{
 		PauseApplier: n.applier.park, Rest: func() { work.Pause(p.ctx) }, KeepFree: p.keepFree(),
 	})

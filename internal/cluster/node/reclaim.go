@@ -4,6 +4,7 @@ import (
 	"errors"
 	"time"
 
+	"holdfast/internal/lib/throttle"
 	"holdfast/internal/lib/wakeup"
 	"holdfast/internal/storage/store"
 )
@@ -98,7 +99,7 @@ func (m maintenance) runMerges() error {
 	if err != nil || !m.DB.NeedsSeparating() {
 		return err
 	}
-	work := m.node.Writers.UrgentWork(sweepThrottle, m.urgency)
+	work := m.node.Writers.UrgentWork(throttle.Maintenance, m.urgency)
 	return m.DB.SeparateStep(m.ctx, func() { work.Pause(m.ctx) })
 }
 

@@ -54,7 +54,7 @@ type groupMatches struct {
 // step sends them one chunk of past events. If it cannot read the store it returns that error. It starts no goroutine.
 func (h *Hub) Run(ctx context.Context) error {
 	c := &catchUp{hub: h}
-	work := h.o.Writers.Work(catchUpThrottle)
+	work := h.o.Writers.Work(throttle.CatchUp)
 	for {
 		select {
 		case <-h.catchUpWake:
@@ -86,10 +86,6 @@ const (
 	gatherPerWatcher = 2 * time.Microsecond
 	maxGatherPause   = 20 * time.Millisecond
 )
-
-// catchUpThrottle sets the pauses of the catch-up loop between passes. Catching up takes processor
-// time, and the events that it sends take network bandwidth; the pauses leave both to the writers.
-var catchUpThrottle = throttle.Share{PauseFactor: 2, MaxPause: 20 * time.Millisecond}
 
 // While writers wait, a pass reads fewer changes.
 const (

@@ -18,7 +18,7 @@ func TestMergesKeepUp(t *testing.T) {
 		d.writers.Begin()
 		sublevels := 4.0
 		d.setSource(func() store.Debt { return store.Debt{Sublevels: int32(sublevels)} })
-		work := d.writers.UrgentWork(mergeShare, d.urgency(&d.merges))
+		work := d.writers.UrgentWork(throttle.Merges, d.urgency(&d.merges))
 		const piece, perSecond = time.Millisecond, 1.5 // sublevels that flushes add
 		var worked time.Duration
 		for began := time.Now(); time.Since(began) < time.Minute; {

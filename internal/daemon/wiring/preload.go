@@ -25,9 +25,6 @@ const (
 	replayCheckInterval = 50 * time.Millisecond
 )
 
-// preloadShare leaves half of the disk's time to clients that write.
-var preloadShare = throttle.Share{PauseFactor: 1, MaxPause: 100 * time.Millisecond, MinWork: minWork}
-
 // preload reads up to limit bytes of the store in dir into the page cache. It ignores errors: a merge may remove any
 // file meanwhile, and whoever needs a damaged block reports it.
 func preload(ctx context.Context, fs vfs.FS, dir string, limit int64, work *throttle.Work) {
@@ -74,7 +71,7 @@ func (m *Member) startPreload(ctx context.Context) {
 	committed := ident.Index(m.log.HardState().GetCommit())
 	m.fileTasks.Go(func() {
 		m.awaitReplay(ctx, committed)
-		preload(ctx, m.o.FS, dir, limit, m.debt.writers.Work(preloadShare))
+		preload(ctx, m.o.FS, dir, limit, m.debt.writers.Work(throttle.Preloading))
 	})
 }
 

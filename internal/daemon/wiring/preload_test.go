@@ -46,7 +46,7 @@ func TestPreload(t *testing.T) {
 			read = append(read, op.Path)
 			return nil
 		}))
-		preload(ctx, fs, "/", c.limit, throttle.New().Work(preloadShare))
+		preload(ctx, fs, "/", c.limit, throttle.New().Work(throttle.Preloading))
 		stop()
 		if got := strings.Join(slices.Compact(read), " "); got != c.want {
 			t.Errorf("%+v: it reads %s", c, got)

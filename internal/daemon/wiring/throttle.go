@@ -4,7 +4,6 @@ import (
 	"context"
 	"slices"
 	"syscall"
-	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -13,21 +12,8 @@ import (
 	"holdfast/internal/storage/store"
 )
 
-// How the background work of the store pauses while writers wait.
-//
-// A compaction that pauses four times as long as it works delays puts more. One that pauses fourteen times as
-// long does not delay them less, and takes half as long again. The shares are exact, because timers may be
-// late by more than these pauses.
-var (
-	flushShare   = throttle.Share{PauseFactor: 1, MaxPause: 5 * time.Millisecond, MinWork: minWork, Exact: true}
-	mergeShare   = throttle.Share{PauseFactor: 7, MaxPause: 35 * time.Millisecond, MinWork: minWork, Exact: true}
-	removalShare = throttle.Share{PauseFactor: 16, MaxPause: 80 * time.Millisecond, MinWork: minWork, Exact: true}
-)
-
-const (
-	minWork      = 500 * time.Microsecond // work without a pause
-	truncateStep = 1 << 20                // how much space is freed at a time, in bytes
-)
+// truncateStep is how much space is freed at a time, in bytes.
+const truncateStep = 1 << 20
 
 // throttledFS is a file system for one store. Writing tables, reading them for compactions and removing
 // them pause while writers wait.
@@ -49,9 +35,9 @@ func (fs throttledFS) Unwrap() vfs.FS { return fs.FS }
 func (d *compactionDebt) throttle(fs vfs.FS) vfs.FS {
 	return throttledFS{
 		FS:       fs,
-		flushing: func() *throttle.Work { return d.writers.UrgentWork(flushShare, d.urgency(&d.flushes)) },
-		merging:  d.writers.UrgentWork(mergeShare, d.urgency(&d.merges)),
-		removing: d.writers.UrgentWork(removalShare, d.urgency(&d.removals)),
+		flushing: func() *throttle.Work { return d.writers.UrgentWork(throttle.Flushes, d.urgency(&d.flushes)) },
+		merging:  d.writers.UrgentWork(throttle.Merges, d.urgency(&d.merges)),
+		removing: d.writers.UrgentWork(throttle.Removals, d.urgency(&d.removals)),
 	}
 }
 

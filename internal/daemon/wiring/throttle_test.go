@@ -70,18 +70,18 @@ func TestTablesArePaced(t *testing.T) {
 		work    func(fs throttledFS) func() error
 		rests   int
 	}{
-		{"a flush while writers wait", true, store.Debt{}, flush, flushShare.PauseFactor},
+		{"a flush while writers wait", true, store.Debt{}, flush, throttle.Flushes.PauseFactor},
 		{"while nobody waits", false, store.Debt{}, flush, 0},
 		{"when the store is late", true, late, flush, 0},
 		{"another file", true, store.Debt{}, create("MANIFEST-1", ""), 0},
-		{"a merge writes", true, store.Debt{}, create("1.sst", store.MergeCategory), mergeShare.PauseFactor},
+		{"a merge writes", true, store.Debt{}, create("1.sst", store.MergeCategory), throttle.Merges.PauseFactor},
 		{"a merge writes when the store is late", true, late, create("1.sst", store.MergeCategory), 0},
 		{"a merge frees urgent garbage", true, store.Debt{MergeUrgency: 1}, create("1.sst", store.MergeCategory), 0},
 		{"tables are removed when garbage is urgent", true, store.Debt{RemovalUrgency: 1}, remove("1.sst"), 0},
-		{"a merge reads", true, store.Debt{}, open(vfs.SequentialReadsOption), mergeShare.PauseFactor},
-		{"a merge reads beside many obsolete tables", true, much, open(vfs.SequentialReadsOption), mergeShare.PauseFactor},
+		{"a merge reads", true, store.Debt{}, open(vfs.SequentialReadsOption), throttle.Merges.PauseFactor},
+		{"a merge reads beside many obsolete tables", true, much, open(vfs.SequentialReadsOption), throttle.Merges.PauseFactor},
 		{"others read", true, store.Debt{}, open(vfs.RandomReadsOption), 0},
-		{"tables are removed", true, store.Debt{}, remove("1.sst"), removalShare.PauseFactor},
+		{"tables are removed", true, store.Debt{}, remove("1.sst"), throttle.Removals.PauseFactor},
 		{"many tables are removed", true, much, remove("1.sst"), 0},
 		{"another file is removed", true, store.Debt{}, remove("MANIFEST-1"), 0},
 	} {

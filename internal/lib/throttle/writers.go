@@ -13,7 +13,7 @@
 //	    whatever the writers do.
 //
 // Use: the log's writer and the applier report to Writers. Everything that works beside them has a
-// Work, and calls its Pause after each piece.
+// Work, and calls its Pause after each piece. shares.go has the share of each kind of work.
 package throttle
 
 import (

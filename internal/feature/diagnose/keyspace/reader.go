@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"sort"
-	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
@@ -22,9 +21,6 @@ type Source struct {
 	Writers  *throttle.Writers // long reads yield to them
 	Cache    *StatsCache       // what earlier reads have found; may be nil
 }
-
-// throttleShare limits how much time a long scan takes while writers wait.
-var throttleShare = throttle.Share{PauseFactor: 3, MaxPause: 50 * time.Millisecond, MinWork: time.Millisecond}
 
 // reader steps over the keys under a prefix that the caller may read, as if there were no others.
 type reader struct {
@@ -46,7 +42,7 @@ func (s *Source) open(ctx context.Context, prefix []byte) (*reader, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &reader{ctx: ctx, walk: walk, work: s.Writers.Work(throttleShare), readable: s.Readable}, nil
+	return &reader{ctx: ctx, walk: walk, work: s.Writers.Work(throttle.Browsing), readable: s.Readable}, nil
 }
 
 func (r *reader) close() { _ = r.walk.Close() }

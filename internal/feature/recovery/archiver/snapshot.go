@@ -86,13 +86,10 @@ func (a *Archiver) eachRow(ctx context.Context, snap *snapshot, visit func(*arch
 	})
 }
 
-// scanThrottle gives a scan of the store a quarter of the time, so that clients hardly notice it.
-var scanThrottle = throttle.Share{PauseFactor: 3, MinWork: 5 * time.Millisecond, MaxPause: time.Hour}
-
 // throttled returns a visit that pauses while the member applies entries.
 func (a *Archiver) throttled(ctx context.Context, visit func(*archive.Row) error) func(*archive.Row) error {
 	applied, rows := a.Node.Applied().Position.Index, 0
-	scan := throttle.Scan{Share: scanThrottle, Now: a.Clock.Now, Resumed: a.Clock.Now(), Wait: func(d time.Duration) error {
+	scan := throttle.Scan{Share: throttle.Archiving, Now: a.Clock.Now, Resumed: a.Clock.Now(), Wait: func(d time.Duration) error {
 		before := applied
 		if applied = a.Node.Applied().Position.Index; applied == before {
 			return nil
