@@ -71,7 +71,8 @@ func (g *Guard) scrub(ctx context.Context) error {
 	}
 	started := g.node.Clock.Now()
 	wait := func(d time.Duration) error { return node.Sleep(ctx, g.node.Clock, d) }
-	reading := &readThrottle{guard: g, store: h, Scan: throttle.Scan{Share: throttle.Scrubbing, Now: g.node.Clock.Now, Wait: wait, Resumed: started}}
+	scan := throttle.Scan{Share: throttle.Scrubbing, Now: g.node.Clock.Now, Wait: wait, Resumed: started}
+	reading := &readThrottle{guard: g, store: h, Scan: scan}
 	if err := g.scrubTables(db, &progress, reading); err != nil {
 		return err
 	}
@@ -150,7 +151,7 @@ type readThrottle struct {
 	bytes int64
 }
 
-// pause is called before a piece of this many bytes is read. It sleeps as long as ScrubBytes and throttle.Scrubbing demand,
+// pause is called before a piece of this many bytes is read. It sleeps as long as ScrubBytes and its share demand,
 // and returns errInterrupted if the node stops or the store was replaced.
 func (r *readThrottle) pause(bytes int) error {
 	r.bytes += int64(bytes)

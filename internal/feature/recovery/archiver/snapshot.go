@@ -89,13 +89,14 @@ func (a *Archiver) eachRow(ctx context.Context, snap *snapshot, visit func(*arch
 // throttled returns a visit that pauses while the member applies entries.
 func (a *Archiver) throttled(ctx context.Context, visit func(*archive.Row) error) func(*archive.Row) error {
 	applied, rows := a.Node.Applied().Position.Index, 0
-	scan := throttle.Scan{Share: throttle.Archiving, Now: a.Clock.Now, Resumed: a.Clock.Now(), Wait: func(d time.Duration) error {
+	wait := func(d time.Duration) error {
 		before := applied
 		if applied = a.Node.Applied().Position.Index; applied == before {
 			return nil
 		}
 		return node.Sleep(ctx, a.Clock, d)
-	}}
+	}
+	scan := throttle.Scan{Share: throttle.Archiving, Now: a.Clock.Now, Resumed: a.Clock.Now(), Wait: wait}
 	return func(row *archive.Row) error {
 		if rows++; rows%64 != 0 {
 			return visit(row)
