@@ -64,7 +64,9 @@ func restored(t *testing.T, fs vfs.FS, path string) (h holdings) {
 		h.leases += fmt.Sprintf("%d:%d ", l.ID, l.TTL)
 		return nil
 	}))
-	check(t, mvcc.LatestVersions(context.Background(), db, applied.Revision, func(_ []byte, _ ident.Revision, record []byte) error {
+	check(t, mvcc.LatestVersions(t.Context(), db, applied.Revision, func(
+		_ []byte, _ ident.Revision, record []byte,
+	) error {
 		row, err := mvcc.DecodeRow(record)
 		if err == nil && !leases[row.Lease] {
 			t.Errorf("the restored key %s has the lease %v, which does not exist", row.Key(), row.Lease)

@@ -211,7 +211,8 @@ func TestRead(t *testing.T) {
 		t.Errorf("before there are any: %v", err)
 	}
 	Readers{}.With(reader, 4).Write(set)
-	if s, err := LoadReaders(db); err != nil || s.Since != 4 || !reflect.DeepEqual(s.List, []command.ChangelogReader{reader}) {
+	if s, err := LoadReaders(db); err != nil || s.Since != 4 ||
+		!reflect.DeepEqual(s.List, []command.ChangelogReader{reader}) {
 		t.Errorf("the readers are %+v, %v", s, err)
 	}
 	for _, index := range []ident.Index{5, 7, 300} {

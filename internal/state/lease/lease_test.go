@@ -306,7 +306,8 @@ func TestKeys(t *testing.T) {
 		t.Errorf("%d keys after the first: %v", n, err)
 	}
 	count := 0
-	if err := Attachments(r.db, func(ident.LeaseID, []byte) error { count++; return nil }); err != nil || count != 2*len(want)+2 {
+	countOne := func(ident.LeaseID, []byte) error { count++; return nil }
+	if err := Attachments(r.db, countOne); err != nil || count != 2*len(want)+2 {
 		t.Errorf("%d attachments, %v", count, err)
 	}
 	if yes, err := Attached(r.db, 5, []byte("gone")); yes || err != nil {

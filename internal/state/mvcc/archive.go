@@ -20,7 +20,10 @@ func AppendVersion(dst, prefix []byte, rev ident.Revision) []byte {
 // revision to. The row is nil if the key was deleted. Versions that a compaction has deleted are left out; see
 // CompleteFrom. The order is by key within batches of revisions (see ChangedSince), and a delete may be visited before
 // puts of earlier revisions. prefix and row are valid until visit returns. The errors are those of ChangedSince.
-func NewVersions(ctx context.Context, r store.Reader, since, to ident.Revision, visit func(prefix []byte, rev ident.Revision, row []byte) error) error {
+func NewVersions(
+	ctx context.Context, r store.Reader, since, to ident.Revision,
+	visit func(prefix []byte, rev ident.Revision, row []byte) error,
+) error {
 	var prefix []byte
 	return ChangedSince(ctx, r, since, to, func(key, value []byte) error {
 		if key[0] == store.FamilyHistory {
@@ -42,7 +45,10 @@ func NewVersions(ctx context.Context, r store.Reader, since, to ident.Revision, 
 // LatestVersions calls visit for the row that each key had at revision at, in the order of keys. r is
 // a view of a store in which that revision can be read. prefix and row are valid until visit returns.
 // The errors are those of visit and ctx, and failures of the store.
-func LatestVersions(ctx context.Context, r store.Reader, at ident.Revision, visit func(prefix []byte, rev ident.Revision, row []byte) error) error {
+func LatestVersions(
+	ctx context.Context, r store.Reader, at ident.Revision,
+	visit func(prefix []byte, rev ident.Revision, row []byte) error,
+) error {
 	return walkValues(ctx, r, at, at, visit)
 }
 

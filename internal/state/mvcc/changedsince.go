@@ -45,7 +45,10 @@ const (
 // compacted revision needs, provided that it does the same compaction. key and value are valid until visit returns.
 //
 // The errors are ErrHistoryGone, before the first call of visit, those of visit and ctx, and failures of the store.
-func ChangedSince(ctx context.Context, r store.Reader, since, to ident.Revision, visit func(key, value []byte) error) error {
+func ChangedSince(
+	ctx context.Context, r store.Reader, since, to ident.Revision,
+	visit func(key, value []byte) error,
+) error {
 	if err := HasHistory(r, since); err != nil {
 		return err
 	}

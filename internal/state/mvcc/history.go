@@ -101,7 +101,10 @@ func historyBetween(first, last ident.Revision) *pebble.IterOptions {
 }
 
 // walkHistory calls visit for the history records of the revisions from first to last, in order.
-func walkHistory(ctx context.Context, r store.Reader, first, last ident.Revision, visit func(at historyPos, record []byte) error) error {
+func walkHistory(
+	ctx context.Context, r store.Reader, first, last ident.Revision,
+	visit func(at historyPos, record []byte) error,
+) error {
 	steps := 0
 	return store.Walk(r, historyBetween(first, last), "read the history", func(key, record []byte) error {
 		if steps++; steps%1024 == 0 && ctx.Err() != nil {

@@ -269,7 +269,9 @@ func Recount(ctx context.Context, db *store.DB, attached func(row Row) error) (C
 // with a lease.
 func count(ctx context.Context, db *store.DB, attached func(row Row) error) (counts Counts, err error) {
 	var last, buffer []byte
-	err = walkVersions(ctx, db, allKeys, latest, NeverCompacted, func(prefix []byte, mod ident.Revision, at storeCursor) error {
+	err = walkVersions(ctx, db, allKeys, latest, NeverCompacted, func(
+		prefix []byte, mod ident.Revision, at storeCursor,
+	) error {
 		counts.Versions++
 		older := bytes.Equal(last, prefix)
 		if last = append(last[:0], prefix...); older || at.ValueLen() == tombstoneLen {

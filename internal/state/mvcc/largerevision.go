@@ -59,7 +59,10 @@ func (v *View) EachEvent(ctx context.Context, rev ident.Revision, from, to uint3
 }
 
 // SortedVersions is NewVersions for the single revision rev, in the order of keys. rev must not be below CompleteFrom.
-func SortedVersions(ctx context.Context, r store.Reader, rev ident.Revision, visit func(prefix, row []byte) error) error {
+func SortedVersions(
+	ctx context.Context, r store.Reader, rev ident.Revision,
+	visit func(prefix, row []byte) error,
+) error {
 	versions, err := openVersions(r, allKeys)
 	if err != nil {
 		return err

@@ -80,7 +80,10 @@ func walkVersions(ctx context.Context, r store.Reader, iv command.Interval, revi
 // walkValues calls visit, in key order, for every version that reads from revision compacted up to revision need.
 // prefix is the user key as the store encodes it, and value the decompressed KeyValue or a tombstone. Both are valid
 // until visit returns.
-func walkValues(ctx context.Context, r store.Reader, revision, compacted ident.Revision, visit func(prefix []byte, mod ident.Revision, value []byte) error) error {
+func walkValues(
+	ctx context.Context, r store.Reader, revision, compacted ident.Revision,
+	visit func(prefix []byte, mod ident.Revision, value []byte) error,
+) error {
 	var buffer []byte
 	return walkVersions(ctx, r, allKeys, revision, compacted, func(prefix []byte, mod ident.Revision, at storeCursor) error {
 		value, err := plainValue(at, &buffer)

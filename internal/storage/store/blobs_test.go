@@ -118,7 +118,8 @@ func TestBlobSpace(t *testing.T) {
 		t.Errorf("%d of %d bytes are left, and the store says %d", used, full, said)
 	}
 	for i := range largeRecords {
-		if value, _, err := Get(db, filledKey(i), "read"); err != nil || bytes.Equal(value, largeValue(i)) != (i%2 == 1) {
+		value, _, err := Get(db, filledKey(i), "read")
+		if err != nil || bytes.Equal(value, largeValue(i)) != (i%2 == 1) {
 			t.Errorf("record %d has %d bytes: %v", i, len(value), err)
 		}
 	}

@@ -88,8 +88,8 @@ func (db *DB) withFiles(visit func(fileList)) error {
 		}
 		list := fileList{blobs: make(map[uint64]blobFile)}
 		for f := range version.BlobFiles.All() {
-			file := f.Physical
-			list.blobs[uint64(f.FileID)] = blobFile{number: uint64(file.FileNum), bytes: file.Size, values: file.ValueSize}
+			id, file := uint64(f.FileID), f.Physical
+			list.blobs[id] = blobFile{number: uint64(file.FileNum), bytes: file.Size, values: file.ValueSize}
 		}
 		for _, level := range version.Levels {
 			for t := range level.All() {

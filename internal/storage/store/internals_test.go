@@ -171,8 +171,9 @@ func TestListedFilesAreHeld(t *testing.T) {
 		mustAll(t, shrinkAll(t, db.DB))
 		db.awaitCleaner()
 		for _, f := range list.blobs {
-			paths = append(paths, db.monitor.disk.blobPath(f.number))
-			if info, err := db.fs.Stat(db.monitor.disk.blobPath(f.number)); err != nil || uint64(info.Size()) != f.bytes {
+			path := db.monitor.disk.blobPath(f.number)
+			paths = append(paths, path)
+			if info, err := db.fs.Stat(path); err != nil || uint64(info.Size()) != f.bytes {
 				t.Errorf("the file %+v is gone, or has another size: %v", f, err)
 			}
 		}
@@ -206,7 +207,8 @@ func TestErrorTextsOfPebble(t *testing.T) {
 }
 
 func TestInternalsAreInOneFile(t *testing.T) {
-	internal := regexp.MustCompile(`runtime\.Callers|select \{\}|\.TestOnly\w+|engine\.Debug\w+|Contains\(err\.Error\(\)`)
+	internal := regexp.MustCompile(
+		`runtime\.Callers|select \{\}|\.TestOnly\w+|engine\.Debug\w+|Contains\(err\.Error\(\)`)
 	files, err := filepath.Glob("*.go")
 	mustAll(t, err)
 	for _, name := range files {
