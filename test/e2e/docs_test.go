@@ -92,7 +92,8 @@ func pages(t *testing.T) []string {
 		}
 		all = append(all, found...)
 	}
-	return slices.DeleteFunc(all, func(page string) bool { return page == "docs/commands.md" || page == "docs/configuration.md" })
+	generated := []string{"docs/commands.md", "docs/configuration.md", "docs/operations/findings.md"}
+	return slices.DeleteFunc(all, func(page string) bool { return slices.Contains(generated, page) })
 }
 
 // namespaces are the arguments of unshare for a shell with a network and mounts of its own, whose processes all end with it.

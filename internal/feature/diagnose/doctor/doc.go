@@ -7,7 +7,7 @@
 //	    the lock. It sends a user's name and password only over connections on which a client
 //	    would send them.
 //	Y2  Each condition is defined once in the table (conditions.go), with its id, severity,
-//	    sentence and advice. docs/dev/findings.md is generated from the table. Advice that
+//	    sentence and advice. docs/operations/findings.md is generated from the table. Advice that
 //	    depends on the cluster, and follows docs/operations/troubleshooting.md, is in recovery.go.
 //	Y3  A failed request is never evidence for a condition. What could not be examined is reported
 //	    as a condition of its own.

@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-const preface = `# holdfast doctor
+const preface = `# The doctor's findings
 
 ` + "```sh" + `
 holdfast doctor --endpoints=https://10.0.0.1:2379 --cacert=ca.crt --user=root
@@ -31,14 +31,14 @@ The doctor does not replace monitoring: it sees one moment, and the members' lat
 in the last five minutes. Leader changes count for two hours, and gaps in the archive for a day. etcd
 and releases up to 0.4.0 count these events since their start.
 In a running cluster it checks the size of values in the first %d MiB, in
-key order; in a data directory, all. It also checks etcd clusters, except for
+key order. In a data directory it checks all values. The doctor also checks etcd clusters, except for
 what only Holdfast's metrics show.
 
 Below, errors are bold and the others are warnings. Braces mark details. Each id links to the section of the manual that
-the console shows for it; the doctor's sections.go has these links.
+explains the finding.
 `
 
-// document returns docs/dev/findings.md. It omits the advice, because the doctor prints that
+// document returns docs/operations/findings.md. It omits the advice, because the doctor prints that
 // with each problem.
 func document() string {
 	var b strings.Builder

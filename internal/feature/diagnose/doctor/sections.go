@@ -13,8 +13,8 @@ func Section(id string) string {
 	return ""
 }
 
-// sections has every condition once. The generated docs/dev/findings.md has these links, so the tests of the manual
-// notice when a section moves.
+// sections has every condition once. The generated docs/operations/findings.md has these links, so the tests of the
+// manual notice when a section moves.
 var sections = []struct {
 	link string
 	ids  []string

@@ -16,7 +16,7 @@ var rewrite = flag.Bool("rewrite", false, "rewrite files that are made from the 
 // TestDocumentIsCurrent checks that the generated page matches the table (Y2).
 func TestDocumentIsCurrent(t *testing.T) {
 	t.Parallel()
-	const path = "../../../../docs/dev/findings.md"
+	const path = "../../../../docs/operations/findings.md"
 	if *rewrite {
 		if err := os.WriteFile(path, []byte(document()), 0o644); err != nil {
 			t.Fatal(err)
