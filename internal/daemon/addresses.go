@@ -11,10 +11,10 @@ import (
 
 	"go.uber.org/zap"
 
-	"holdfast/internal/cluster/node"
 	"holdfast/internal/cluster/survey"
 	"holdfast/internal/config"
 	"holdfast/internal/daemon/wiring"
+	"holdfast/internal/lib/clock"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/shell"
 	"holdfast/internal/state/command"
@@ -115,7 +115,7 @@ func (m *Member) findMovedMembers(ctx context.Context) {
 		_, active := m.transport.Active(one.ID)
 		return !active && one.ID != m.node.MemberID()
 	}
-	node.Every(ctx, node.SystemClock(), addressInterval, func() {
+	clock.Every(ctx, clock.System(), addressInterval, func() {
 		if m.place.list != nil {
 			s.Peers, _ = m.place.list.URLs() // the last good list will do
 		}
@@ -162,7 +162,7 @@ func (m *Member) interimPeerURLs() []string {
 // finishAddressChange records this member's peer URLs if the cluster has its interim ones. That needs no flag, because
 // the cluster already connects to this address. It first waits for a quorum, because the store may be behind.
 func (m *Member) finishAddressChange(ctx context.Context) {
-	for node.Sleep(ctx, node.SystemClock(), addressInterval) == nil {
+	for clock.Sleep(ctx, clock.System(), addressInterval) == nil {
 		if m.node.Status().Leader == 0 || m.node.ReadIndex(ctx) != nil {
 			continue
 		}
@@ -175,7 +175,7 @@ func (m *Member) finishAddressChange(ctx context.Context) {
 
 // recordPeerURLs makes the cluster record the peer URLs in this member's settings. It tries until ctx ends.
 func (m *Member) recordPeerURLs(ctx context.Context) {
-	for reported := ""; node.Sleep(ctx, node.SystemClock(), addressInterval) == nil; {
+	for reported := ""; clock.Sleep(ctx, clock.System(), addressInterval) == nil; {
 		err := m.recordPeerURLsOnce(ctx)
 		if err == nil {
 			m.logger.Info("--new-addresses: the cluster has recorded this member's peer URLs; remove the flag "+

@@ -15,12 +15,12 @@ import (
 
 	"go.uber.org/zap"
 
-	"holdfast/internal/cluster/node"
 	"holdfast/internal/cluster/survey"
 	"holdfast/internal/config"
 	"holdfast/internal/daemon/wiring"
 	"holdfast/internal/feature/diagnose/doctor"
 	"holdfast/internal/holdfastpb"
+	"holdfast/internal/lib/clock"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/machine"
 	"holdfast/internal/storage/datadir"
@@ -61,7 +61,7 @@ func (m *Member) starter(dir *datadir.Dir, list []config.InitialMember) *survey.
 	c := &m.config
 	s := &survey.Starter{
 		Settings: wiring.SettingsOf(c, list, m.place.url),
-		Dir:      dir, Network: m.surveyClient(), Clock: node.SystemClock(),
+		Dir:      dir, Network: m.surveyClient(), Clock: clock.System(),
 		Obstacle: func(ctx context.Context) error { return wiring.CheckNoArchive(ctx, c, m.fs) },
 		Waiting:  m.startup.waitingFor, Warn: func(why string) { m.logger.Warn(why) },
 	}
@@ -115,7 +115,7 @@ func (m *Member) enter(ctx context.Context, dir *datadir.Dir, d survey.Directory
 // It only reports one, because no member can know which cluster has the right data. A recovery is the exception.
 func (m *Member) watchForOtherClusters(ctx context.Context) {
 	s := wiring.SettingsOf(&m.config, m.config.InitialCluster, m.place.url)
-	node.Every(ctx, node.SystemClock(), otherClustersInterval, func() {
+	clock.Every(ctx, clock.System(), otherClustersInterval, func() {
 		if s.Listed = m.place.list != nil; s.Listed {
 			s.Peers, _ = m.place.list.URLs() // the last good list will do
 		}

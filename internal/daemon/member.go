@@ -36,6 +36,7 @@ import (
 	"holdfast/internal/feature/diagnose/record"
 	"holdfast/internal/feature/migrate/follow"
 	"holdfast/internal/lib/abandon"
+	"holdfast/internal/lib/clock"
 	"holdfast/internal/lib/crypt"
 	"holdfast/internal/lib/directory"
 	"holdfast/internal/lib/memlimit"
@@ -83,7 +84,7 @@ type Environment struct {
 	Listen          func(network, address string) (net.Listener, error)
 	Dial            func(ctx context.Context, network, address string) (net.Conn, error)
 	Resolver        discovery.Resolver
-	Clock           node.Clock
+	Clock           clock.Clock
 	MachineMax      uint32 // latest version of the machine that the member claims to support
 	BeforeApply     func() // see node.Config.BeforeApply
 	Spilled         func() // see machine.Options.Spilled

@@ -9,11 +9,11 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"holdfast/internal/api/server"
-	"holdfast/internal/cluster/node"
 	"holdfast/internal/config"
 	"holdfast/internal/feature/diagnose/doctor"
 	"holdfast/internal/feature/diagnose/record"
 	"holdfast/internal/holdfastpb"
+	"holdfast/internal/lib/clock"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/metric"
 	"holdfast/internal/state/machine"
@@ -100,7 +100,7 @@ func (m *Member) recordChanges() {
 	}
 	compare()
 	m.tasks.start(func(ctx context.Context) {
-		node.Every(ctx, m.node.Clock, time.Second, compare)
+		clock.Every(ctx, m.node.Clock, time.Second, compare)
 		compare()
 	})
 }

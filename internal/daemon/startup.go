@@ -10,6 +10,7 @@ import (
 
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/feature/diagnose/doctor"
+	"holdfast/internal/lib/clock"
 	"holdfast/internal/lib/ident"
 )
 
@@ -138,7 +139,7 @@ func (s *startup) reportProgress(report func(awaited string)) (end func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
 	wg.Go(func() {
-		node.Every(ctx, node.SystemClock(), progressInterval, func() {
+		clock.Every(ctx, clock.System(), progressInterval, func() {
 			if s.checkStuck() == nil {
 				report(s.describe())
 			}

@@ -26,6 +26,7 @@ import (
 	"holdfast/internal/feature/recovery/archiver"
 	"holdfast/internal/feature/recovery/objstore"
 	"holdfast/internal/holdfastpb"
+	"holdfast/internal/lib/clock"
 	"holdfast/internal/lib/crypt"
 	"holdfast/internal/lib/crypt/crypttest"
 	"holdfast/internal/lib/ident"
@@ -91,7 +92,7 @@ type ledger struct {
 	spool  *failing
 	seat   *nodetest.Member
 	stop   func()
-	clock  node.Clock     // nil for the right one
+	clock  clock.Clock    // nil for the right one
 	ring   *crypt.Keyring // nil for a plain archive
 
 	keys    map[string]string

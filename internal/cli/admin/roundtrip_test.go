@@ -12,10 +12,10 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"holdfast/internal/cli/connect"
-	"holdfast/internal/cluster/node"
 	"holdfast/internal/feature/recovery/archive"
 	"holdfast/internal/feature/recovery/backup"
 	"holdfast/internal/holdfastpb"
+	"holdfast/internal/lib/clock"
 	"holdfast/internal/lib/timetext"
 	"holdfast/internal/storage/wal/waltest"
 	"holdfast/internal/testkit/servertest"
@@ -24,7 +24,7 @@ import (
 
 // wrongClock is a clock whose time of day can be set.
 type wrongClock struct {
-	node.Clock
+	clock.Clock
 	off atomic.Int64
 }
 
@@ -78,7 +78,7 @@ func TestPrintedTimesRoundTrip(t *testing.T) {
 }
 
 func (r *roundTrip) writeWithJumps(offset time.Duration) {
-	clock := &wrongClock{Clock: node.SystemClock()}
+	clock := &wrongClock{Clock: clock.System()}
 	time.Sleep(time.Duration(r.random.Int64N(1e9)))
 	r.clock = clock
 	r.bootstrap("")

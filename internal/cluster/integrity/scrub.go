@@ -9,6 +9,7 @@ import (
 	"go.uber.org/zap"
 
 	"holdfast/internal/cluster/node"
+	"holdfast/internal/lib/clock"
 	"holdfast/internal/lib/throttle"
 	"holdfast/internal/state/mvcc"
 	"holdfast/internal/storage/store"
@@ -33,7 +34,7 @@ func (g *Guard) runScrubber(ctx context.Context) {
 	if g.node.Settings.ScrubInterval <= 0 {
 		return
 	}
-	for pause := scrubStartDelay; node.Sleep(ctx, g.node.Clock, pause) == nil; pause = scrubCheckInterval {
+	for pause := scrubStartDelay; clock.Sleep(ctx, g.node.Clock, pause) == nil; pause = scrubCheckInterval {
 		if g.node.Damaged() {
 			continue
 		}
@@ -70,7 +71,7 @@ func (g *Guard) scrub(ctx context.Context) error {
 		}
 	}
 	started := g.node.Clock.Now()
-	wait := func(d time.Duration) error { return node.Sleep(ctx, g.node.Clock, d) }
+	wait := func(d time.Duration) error { return clock.Sleep(ctx, g.node.Clock, d) }
 	scan := throttle.Scan{Share: throttle.Scrubbing, Now: g.node.Clock.Now, Wait: wait, Resumed: started}
 	reading := &readThrottle{guard: g, store: h, Scan: scan}
 	if err := g.scrubTables(db, &progress, reading); err != nil {

@@ -8,7 +8,7 @@ import (
 	"go.uber.org/zap"
 
 	"holdfast/internal/cluster/integrity"
-	"holdfast/internal/cluster/node"
+	"holdfast/internal/lib/clock"
 	"holdfast/internal/lib/ident"
 )
 
@@ -26,14 +26,14 @@ const checkTimeout = 10 * time.Minute
 // CompareKeys compares the keys of all members at each interval while this member leads. It finds what a store has
 // lost after it was written. The effects of entries are compared continuously by their digest (package integrity).
 func (t Tasks) CompareKeys(ctx context.Context, with Comparer, every time.Duration) {
-	node.Every(ctx, t.Clock, every, func() { t.compare(ctx, with, 0) })
+	clock.Every(ctx, t.Clock, every, func() { t.compare(ctx, with, 0) })
 }
 
 // CompareCompactions compares the members' key hashes at the last compacted revision, at each interval while this
 // member leads. Each such revision is compared once, or again if a member did not answer for it.
 func (t Tasks) CompareCompactions(ctx context.Context, with Comparer, every time.Duration) {
 	var compared ident.Revision
-	node.Every(ctx, t.Clock, every, func() {
+	clock.Every(ctx, t.Clock, every, func() {
 		at := t.Node.Applied().Compacted
 		if at <= compared {
 			return

@@ -6,7 +6,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"holdfast/internal/cluster/node"
+	"holdfast/internal/lib/clock"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
 )
@@ -57,7 +57,7 @@ func (t Tasks) Compact(ctx context.Context, period time.Duration, revisions int6
 	}
 	c := &compactor{Tasks: t, period: period, revisions: revisions}
 	c.recordRevision()
-	node.Every(ctx, t.Clock, c.interval(), func() {
+	clock.Every(ctx, t.Clock, c.interval(), func() {
 		c.recordRevision()
 		c.compactIfDue(ctx)
 	})

@@ -8,7 +8,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"holdfast/internal/cluster/node"
+	"holdfast/internal/lib/clock"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/throttle"
 	"holdfast/internal/state/command"
@@ -83,7 +83,7 @@ func (c *expiry) readAhead(ctx context.Context, ids []ident.LeaseID) int {
 			began := c.Clock.Now()
 			c.Node.Warm(piece)
 			c.Node.KeepTime() // this may take long, and the cluster time must be logged meanwhile (leadertask.K2)
-			_ = node.Sleep(ctx, c.Clock, throttle.Expiry.After(c.Clock.Now()-began))
+			_ = clock.Sleep(ctx, c.Clock, throttle.Expiry.After(c.Clock.Now()-began))
 		}
 		if read += len(keys); read >= aheadTotalKeys {
 			return i + 1
@@ -110,6 +110,6 @@ func (c *expiry) revoke(ctx context.Context, ids []ident.LeaseID) bool {
 	case took < fastBatch && len(ids) == c.batch:
 		c.batch = min(c.batch*2, maxBatch)
 	}
-	_ = node.Sleep(ctx, c.Clock, throttle.Expiry.After(took))
+	_ = clock.Sleep(ctx, c.Clock, throttle.Expiry.After(took))
 	return true
 }

@@ -7,7 +7,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"holdfast/internal/cluster/node"
+	"holdfast/internal/lib/clock"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/member"
 )
@@ -18,7 +18,7 @@ const PromoteInterval = 2 * time.Second
 // Promote gives learners a vote as soon as they run and are in sync. only selects them, unless it is nil. Only the
 // leader does it. A promotion passes the same check as one by hand, so it cannot cost the cluster its majority.
 func (t Tasks) Promote(ctx context.Context, every time.Duration, only func(member.Member) bool) {
-	node.Every(ctx, t.Clock, every, func() { t.promoteReady(ctx, only) })
+	clock.Every(ctx, t.Clock, every, func() { t.promoteReady(ctx, only) })
 }
 
 // promoteReady tries to promote each learner that runs. One that is not in sync is tried again at the next turn.

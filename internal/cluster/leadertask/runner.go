@@ -27,7 +27,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"holdfast/internal/cluster/node"
+	"holdfast/internal/lib/clock"
 	"holdfast/internal/state/auth"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/lease"
@@ -78,7 +78,7 @@ type Integrity interface {
 type Tasks struct {
 	Node   Node
 	Logger *zap.Logger
-	Clock  node.Clock
+	Clock  clock.Clock
 }
 
 // leads reports whether this member may do the leader's tasks (leadertask.K1).

@@ -11,7 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.uber.org/zap"
 
-	"holdfast/internal/cluster/node"
+	"holdfast/internal/lib/clock"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/lease"
@@ -135,7 +135,7 @@ func (f *fake) grant(n int, ttl int64) {
 // The leader logs the time when the members should compare (leadertask.K4). Other members do not.
 func TestMark(t *testing.T) {
 	f := newFake(t)
-	c := expiryOf(f, node.SystemClock())
+	c := expiryOf(f, clock.System())
 	f.mark, f.leading = true, false
 	c.runDue(t.Context())
 	if f.times != 0 {
@@ -155,7 +155,7 @@ func TestMark(t *testing.T) {
 // moment.
 func TestTurn(t *testing.T) {
 	f := newFake(t)
-	c := expiryOf(f, node.SystemClock())
+	c := expiryOf(f, clock.System())
 	if wait := c.runDue(t.Context()); wait != interval || f.times != 0 {
 		t.Errorf("without leases: wait %v, %d times", wait, f.times)
 	}
@@ -182,18 +182,19 @@ func TestNotLeading(t *testing.T) {
 	f := newFake(t)
 	f.grant(5, 1)
 	f.now, f.leading = 100*second, false
-	if wait := expiryOf(f, node.SystemClock()).runDue(t.Context()); wait != interval || f.times != 0 || len(f.batches) != 0 {
+	wait := expiryOf(f, clock.System()).runDue(t.Context())
+	if wait != interval || f.times != 0 || len(f.batches) != 0 {
 		t.Errorf("wait %v, %d times, %d proposals", wait, f.times, len(f.batches))
 	}
 }
 
 // quick is a clock whose timers fire at once. It adds up their durations.
 type quick struct {
-	node.Clock
+	clock.Clock
 	rested time.Duration
 }
 
-func (q *quick) NewTimer(d time.Duration) node.Timer {
+func (q *quick) NewTimer(d time.Duration) clock.Timer {
 	q.rested += d
 	return q.Clock.NewTimer(0)
 }
@@ -208,7 +209,7 @@ func TestBatches(t *testing.T) {
 		const leases = 20_000
 		f.grant(leases, 1)
 		f.now = 2 * second
-		clock := &quick{Clock: node.SystemClock()}
+		clock := &quick{Clock: clock.System()}
 		expiryOf(f, clock).runDue(t.Context())
 		if clock.rested < f.applied*9/10 || clock.rested > f.applied {
 			t.Errorf("%v a lease: the applier was at work for %v, and the duty has rested %v", cost, f.applied, clock.rested)
@@ -251,7 +252,7 @@ func TestReadAhead(t *testing.T) {
 	end := func() {
 		f.now += 2 * second
 		f.warmed, f.pieces = nil, nil
-		expiryOf(f, &quick{Clock: node.SystemClock()}).runDue(t.Context())
+		expiryOf(f, &quick{Clock: clock.System()}).runDue(t.Context())
 	}
 	attach(1, aheadMinKeys-1)
 	many := attach(2, 1000)
@@ -290,7 +291,7 @@ func TestFollowerReadsAhead(t *testing.T) {
 			w.Attach(1, []byte{'k', byte(i)})
 		}
 	})
-	c := expiryOf(f, &quick{Clock: node.SystemClock()})
+	c := expiryOf(f, &quick{Clock: clock.System()})
 	f.now = 9 * second
 	if c.runDue(t.Context()); len(f.warmed) != 0 {
 		t.Errorf("a second before the end of the lease %d keys are read", len(f.warmed))
@@ -305,7 +306,7 @@ func TestFollowerReadsAhead(t *testing.T) {
 func TestFailure(t *testing.T) {
 	f := newFake(t)
 	f.grant(3, 1)
-	c := expiryOf(f, node.SystemClock())
+	c := expiryOf(f, clock.System())
 	f.now, f.fail = 5*second, errors.New("no leader")
 	if wait := c.runDue(t.Context()); wait != interval {
 		t.Errorf("wait %v", wait)
@@ -336,7 +337,7 @@ func TestNoExpiryWhileFollowing(t *testing.T) {
 	f := newFake(t)
 	f.change(func(w *lease.Writer) { w.Grant(1, 1, 0) })
 	f.now = 5 * second
-	c := expiryOf(f, node.SystemClock())
+	c := expiryOf(f, clock.System())
 	for _, f.follows = range []machine.Following{{State: machine.Follows}, {State: machine.Broken}, {Fences: []uint64{1}}} {
 		if next := c.runDue(t.Context()); next != interval || len(f.ended) != 0 {
 			t.Errorf("%+v: the leases %v have ended, the next turn is in %v", f.follows, f.ended, next)
@@ -349,8 +350,8 @@ func TestNoExpiryWhileFollowing(t *testing.T) {
 }
 
 // tasksOf returns the tasks of a member, with the system's clock and no log.
-func tasksOf(n Node) Tasks { return Tasks{n, zap.NewNop(), node.SystemClock()} }
+func tasksOf(n Node) Tasks { return Tasks{n, zap.NewNop(), clock.System()} }
 
-func expiryOf(f *fake, clock node.Clock) *expiry {
+func expiryOf(f *fake, clock clock.Clock) *expiry {
 	return &expiry{Tasks: Tasks{f, zap.NewNop(), clock}, state: f, batch: firstBatch}
 }

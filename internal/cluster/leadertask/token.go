@@ -8,6 +8,7 @@ import (
 	"go.uber.org/zap"
 
 	"holdfast/internal/cluster/node"
+	"holdfast/internal/lib/clock"
 	"holdfast/internal/state/auth"
 )
 
@@ -40,7 +41,7 @@ func (t Tasks) KeepTokens(ctx context.Context, uses *node.TokenUses) {
 				t.logUses(ctx, nil) // applying the command removes the expired tokens
 			}
 		case <-uses.Added():
-			_ = node.Sleep(ctx, t.Clock, usesBatchDelay)
+			_ = clock.Sleep(ctx, t.Clock, usesBatchDelay)
 			for used := range slices.Chunk(uses.Take(), maxUses) {
 				t.logUses(ctx, used)
 			}
@@ -60,6 +61,6 @@ func (t Tasks) logUses(ctx context.Context, used []*auth.Token) {
 	}
 	if ctx.Err() == nil {
 		t.Logger.Warn("could not log the last uses of tokens; will retry when they are next used", zap.Int("tokens", len(used)), zap.Error(err))
-		_ = node.Sleep(ctx, t.Clock, usesRetryInterval)
+		_ = clock.Sleep(ctx, t.Clock, usesRetryInterval)
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"go.uber.org/zap"
 
 	"holdfast/internal/cluster/node"
+	"holdfast/internal/lib/clock"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/machine"
 )
@@ -51,7 +52,7 @@ func (v *Versions) New() bool { return v.target.Load() != 0 }
 // Run gives a new cluster its first version. It returns when that is done or ctx ends.
 func (v *Versions) Run(ctx context.Context) {
 	for v.Begin(ctx); v.New() && ctx.Err() == nil; v.Begin(ctx) {
-		_ = node.Sleep(ctx, v.c.Node.Clock, interval)
+		_ = clock.Sleep(ctx, v.c.Node.Clock, interval)
 	}
 }
 

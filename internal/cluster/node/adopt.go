@@ -148,5 +148,5 @@ func (w *writer) replaceMachine(m *machine.Machine, oldName string, discard bool
 	replaced.cancel(store.ErrReplaced) // the maintenance moves to the new store
 	n.stores.retire(oldName, old)
 	n.stores.removeUnfinished()
-	n.loop.signal()
+	n.loop.Signal()
 }

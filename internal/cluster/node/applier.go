@@ -9,6 +9,7 @@ import (
 	"holdfast/internal/cluster/admission"
 	"holdfast/internal/cluster/replica"
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/lib/mailbox"
 	"holdfast/internal/state/machine"
 )
 
@@ -18,7 +19,7 @@ const longCommand = time.Second
 // applier is the state of the goroutine that applies committed entries to the state machine.
 type applier struct {
 	node  *Node
-	queue mailbox[replica.Work]
+	queue mailbox.Mailbox[replica.Work]
 	busy  atomic.Int64  // nanoseconds spent applying since the start
 	bytes atomic.Int64  // of all entries that were put into queue
 	steps atomic.Uint64 // grows while a large command makes progress
@@ -81,14 +82,14 @@ func (a *applier) run() error {
 		n.hub.Publish(p.Changes())
 		n.queue.deliver(p.Replies())
 		if n.queue.waitingForTurn() > 0 {
-			n.loop.signal() // the backlog has become shorter
+			n.loop.Signal() // the backlog has become shorter
 		}
 		n.current.Load().wakeMaintenance()
 		if applied.Position.Term != term {
 			// A command that was proposed in an earlier term and has not arrived by now never will. Propose it again.
 			term = applied.Position.Term
 			if n.queue.retryBeforeTerm(term) > 0 {
-				n.loop.signal()
+				n.loop.Signal()
 			}
 		}
 	}
@@ -102,7 +103,7 @@ func (a *applier) run() error {
 	local := machine.Local{Boot: n.Boot, Progress: progress, Stopwatch: func() int64 { return int64(n.now()) }}
 	var parked *pauseRequest
 	for {
-		work = a.queue.take(work)
+		work = a.queue.Take(work)
 		if len(work) > 0 {
 			started := n.now()
 			marked = started
@@ -128,7 +129,7 @@ func (a *applier) run() error {
 			a.lastIndex = replica.Last(work)
 			mark()
 			n.metrics.commit.Observe((marked - started).Seconds())
-			n.loop.put(work...)
+			n.loop.Put(work...)
 			continue
 		}
 		if parked != nil {
@@ -141,7 +142,7 @@ func (a *applier) run() error {
 		select {
 		case <-n.stop:
 			return nil
-		case <-a.queue.wake:
+		case <-a.queue.Wake():
 		case p := <-a.pause:
 			parked = &p // parked when the work that was passed before is done
 		}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"time"
 
+	"holdfast/internal/lib/mailbox"
 	"holdfast/internal/state/auth"
 	"holdfast/internal/state/command"
 )
@@ -19,16 +20,16 @@ func (n *Node) shortestTokenTTL() time.Duration {
 }
 
 // TokenUsed records that the last use of a token should be logged. The caller has got true from auth.Token.Use.
-func (n *Node) TokenUsed(token *auth.Token) { n.TokenUses.used.put(token) }
+func (n *Node) TokenUsed(token *auth.Token) { n.TokenUses.used.Put(token) }
 
 // TokenUses collects the tokens whose last use should be logged. Each token is in it at most once; see auth.Token.Use.
-type TokenUses struct{ used mailbox[*auth.Token] }
+type TokenUses struct{ used mailbox.Mailbox[*auth.Token] }
 
 // Added returns a channel that receives when Take has tokens to return.
-func (u *TokenUses) Added() <-chan struct{} { return u.used.wake }
+func (u *TokenUses) Added() <-chan struct{} { return u.used.Wake() }
 
 // Take removes and returns the tokens. A caller that fails to log a use calls auth.Token.LogFailed.
-func (u *TokenUses) Take() []*auth.Token { return u.used.take(nil) }
+func (u *TokenUses) Take() []*auth.Token { return u.used.Take(nil) }
 
 // TokenTouch returns the command that logs the last use of tokens.
 func TokenTouch(used []*auth.Token) command.Command {

@@ -9,6 +9,7 @@ import (
 
 	"go.etcd.io/raft/v3"
 
+	"holdfast/internal/lib/clock"
 	"holdfast/internal/lib/event"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
@@ -61,7 +62,7 @@ func (n *Node) ClusterTime() (elapsed uint64, leading bool) {
 // than 250 ms, the loop makes an entry that carries only the time. LogTime does not wait.
 func (n *Node) LogTime() {
 	if !n.queue.timeWanted.Swap(true) {
-		n.loop.signal()
+		n.loop.Signal()
 	}
 }
 
@@ -144,6 +145,6 @@ func logTimeBeforeStop(n *Node) {
 	}
 	n.runOnLoop((*loopState).proposeTime)
 	for until := n.now() + transferTimeout; n.applied.Load().Elapsed < now && n.now() < until; {
-		_ = Sleep(context.Background(), n.Clock, time.Millisecond)
+		_ = clock.Sleep(context.Background(), n.Clock, time.Millisecond)
 	}
 }

@@ -22,7 +22,7 @@ func (p *Peers) Receive(ms []transport.Message) {
 	if dropped := p.node.inbox.put(ms); len(dropped) > 0 {
 		p.rejectDropped(dropped)
 	}
-	p.node.loop.signal()
+	p.node.loop.Signal()
 }
 
 // Unreachable reports that messages to a member may have been lost.
@@ -122,7 +122,7 @@ func (l *loopState) queueMessages(ms []*raftpb.Message) {
 			continue
 		}
 		if m.GetType() == raftpb.MsgSnap {
-			l.node.Snapshots.wanted.put(m)
+			l.node.Snapshots.wanted.Put(m)
 			continue
 		}
 		l.node.time.addToVote(m)

@@ -353,6 +353,6 @@ func (in *incomingSnapshot) offerToRaft(l *loopState) error {
 		in.drop()
 		return nil
 	}
-	n.writer.tasks.put(func() error { return n.writer.adoptFetched(in) })
+	n.writer.tasks.Put(func() error { return n.writer.adoptFetched(in) })
 	return nil
 }

@@ -9,6 +9,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"holdfast/internal/lib/clock"
 	"holdfast/internal/state/machine"
 	"holdfast/internal/storage/store"
 )
@@ -52,7 +53,7 @@ func (s *Snapshots) RefetchInPlace(ctx context.Context, cause string) error {
 		if !errors.Is(err, errNotSent) || attempt == inPlaceAttempts {
 			return err
 		}
-		if err := Sleep(ctx, n.Clock, inPlacePause); err != nil {
+		if err := clock.Sleep(ctx, n.Clock, inPlacePause); err != nil {
 			return err
 		}
 	}
@@ -130,7 +131,7 @@ func (st *stores) awaitRemoval(ctx context.Context, name string) error {
 		if st.node.life.Err() != nil {
 			return ErrStopped
 		}
-		if err := Sleep(ctx, st.node.Clock, inPlacePause); err != nil {
+		if err := clock.Sleep(ctx, st.node.Clock, inPlacePause); err != nil {
 			return err
 		}
 	}

@@ -91,7 +91,7 @@ func (l *loopState) transferAfterFailure(ticks <-chan time.Time) {
 		select {
 		case <-ticks:
 			l.node.Replica.Tick()
-		case <-l.node.loop.wake:
+		case <-l.node.loop.Wake():
 		}
 	}
 }

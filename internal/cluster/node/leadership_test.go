@@ -17,6 +17,7 @@ import (
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/cluster/node/nodetest"
 	"holdfast/internal/cluster/transport"
+	"holdfast/internal/lib/clock"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
 )
@@ -285,7 +286,7 @@ func TestLeaseTime(t *testing.T) {
 				w = new(atomic.Int64)
 				walls[c.Identity.Member] = w
 			}
-			c.Clock = wrongClock{node.SystemClock(), w}
+			c.Clock = wrongClock{clock.System(), w}
 		})
 		began := time.Now()
 		var last uint64
@@ -328,7 +329,7 @@ func TestLeaseTime(t *testing.T) {
 
 // wrongClock is a clock whose wall time is wrong.
 type wrongClock struct {
-	node.Clock
+	clock.Clock
 	off *atomic.Int64
 }
 

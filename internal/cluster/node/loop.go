@@ -23,6 +23,7 @@ import (
 
 	"holdfast/internal/cluster/replica"
 	"holdfast/internal/cluster/transport"
+	"holdfast/internal/lib/clock"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
 )
@@ -52,7 +53,7 @@ type loopState struct {
 	outgoing       []transport.Message // messages for the transport; see sendMessages
 
 	pacer   pacer
-	gapOver Timer         // wakes the loop when an entry, a forward, a request for a read index or a pre-vote is due
+	gapOver clock.Timer   // wakes the loop when an entry, a forward, a request for a read index or a pre-vote is due
 	gapEnds time.Duration // the time for which gapOver is set; 0 if it is not
 
 	forwarding       forwarding
@@ -117,7 +118,7 @@ func runLoop(n *Node) error {
 			return nil
 		case <-ticker.C():
 			l.tick()
-		case <-n.loop.wake:
+		case <-n.loop.Wake():
 		case <-l.gapOver.C():
 			l.gapEnds = 0
 		}
@@ -166,20 +167,20 @@ func (l *loopState) step() error {
 	var more bool
 	l.urgent, l.data, more = l.node.inbox.take(l.urgent, l.data)
 	if more {
-		l.node.loop.signal()
+		l.node.loop.Signal()
 	}
 	for _, m := range l.urgent {
 		if err := l.receive(m); err != nil {
 			return err
 		}
 	}
-	l.tasks = l.node.loopTasks.take(l.tasks)
+	l.tasks = l.node.loopTasks.Take(l.tasks)
 	for _, do := range l.tasks {
 		if err := do(l); err != nil {
 			return err
 		}
 	}
-	l.finished = l.node.loop.take(l.finished)
+	l.finished = l.node.loop.Take(l.finished)
 	for _, w := range l.finished {
 		switch w := w.(type) {
 		case *replica.Append:
@@ -431,7 +432,7 @@ func (l *loopState) dispatch() error {
 				l.node.applier.bytes.Add(int64(len(e.GetData())))
 			}
 			l.node.applier.queuedAt.Store(int64(l.node.now()))
-			l.node.applier.queue.put(w)
+			l.node.applier.queue.Put(w)
 		case *replica.Configure:
 			// Sync the commit index. A member that starts without it would wait for the vote of a removed member.
 			l.queueAppend(&replica.Append{Sync: true})
@@ -439,7 +440,7 @@ func (l *loopState) dispatch() error {
 			// longer the sole voter must not answer reads as if it were.
 			l.memberChanges.configuring++
 			l.publishStatus(l.node.Replica.State())
-			l.node.applier.queue.put(w)
+			l.node.applier.queue.Put(w)
 		case *replica.Send:
 			l.queueMessages(w.Messages)
 		}
@@ -462,7 +463,7 @@ func (l *loopState) queueAppend(a *replica.Append) {
 	l.pacer.appending++
 	l.node.lookahead.unwritten.push(a.Entries)
 	l.node.writer.queued.Add(1)
-	l.node.writer.queue.put(a)
+	l.node.writer.queue.Put(a)
 }
 
 // updateLeadership looks for changes since the last turn: of the leader or the term, and whether
@@ -489,7 +490,7 @@ func (l *loopState) updateLeadership() {
 			if base > applied.Elapsed {
 				l.node.LogTime() // the next leader can no longer inherit that time
 			}
-			l.node.loop.signal() // changes and reads may have waited for this
+			l.node.loop.Signal() // changes and reads may have waited for this
 		}
 	}
 	if old, leader := l.node.status.Load(), shownLeader(l.state); old.Leader != leader || old.Term != l.state.Term {
@@ -501,7 +502,7 @@ func (l *loopState) updateLeadership() {
 			l.elections.report(l)
 		}
 		l.publishStatus(l.state)
-		l.node.loop.signal() // reads and commands may have waited for a leader
+		l.node.loop.Signal() // reads and commands may have waited for a leader
 		l.node.leaderChanged.notify()
 		return
 	}

@@ -10,6 +10,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"holdfast/internal/lib/clock"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/throttle"
 	"holdfast/internal/lib/wakeup"
@@ -145,12 +146,12 @@ func (m maintenance) deleteVersions() error {
 		m.noteRoom(&m.sweepNeeds, err)
 		switch {
 		case errors.Is(err, store.ErrNoRoom):
-			err = Sleep(m.ctx, n.Clock, flushCheckInterval)
+			err = clock.Sleep(m.ctx, n.Clock, flushCheckInterval)
 		case err != nil:
 		case done:
 			return nil
 		default:
-			err = Sleep(m.ctx, n.Clock, m.shorten(cmp.Or(n.Settings.CompactionSleepInterval, defaultSweepPause)))
+			err = clock.Sleep(m.ctx, n.Clock, m.shorten(cmp.Or(n.Settings.CompactionSleepInterval, defaultSweepPause)))
 		}
 	}
 	return err

@@ -70,7 +70,7 @@ func (n *Node) changeMembers(ctx context.Context, change command.MemberChange, b
 	}
 	// The task runs after the queued appends, of which one syncs the change's commit index.
 	synced := make(chan struct{})
-	n.writer.tasks.put(func() error {
+	n.writer.tasks.Put(func() error {
 		close(synced)
 		return nil
 	})
@@ -128,7 +128,7 @@ func (l *loopState) extractMemberChanges(batch []*proposal, term ident.Term) []*
 		change := p.command.Kind == command.KindMemberChange
 		if change {
 			l.memberChanges.add(term, p.command)
-			l.node.loop.signal()
+			l.node.loop.Signal()
 		}
 		return change
 	})

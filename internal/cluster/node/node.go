@@ -65,9 +65,11 @@ import (
 	"holdfast/internal/cluster/replica"
 	"holdfast/internal/cluster/watch"
 	"holdfast/internal/config"
+	"holdfast/internal/lib/clock"
 	"holdfast/internal/lib/event"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/invariant"
+	"holdfast/internal/lib/mailbox"
 	"holdfast/internal/lib/metric"
 	"holdfast/internal/lib/throttle"
 	"holdfast/internal/state/auth"
@@ -89,8 +91,8 @@ type Config struct {
 	Registerer prometheus.Registerer // for the metrics
 	Events     event.Sink            // for the record of events; may be nil
 
-	Transport Transport // to the other members; nil for a cluster of one that never had another member
-	Clock     Clock     // nil means the system's clock
+	Transport Transport   // to the other members; nil for a cluster of one that never had another member
+	Clock     clock.Clock // nil means the system's clock
 
 	FS           vfs.FS // for the stores that snapshots fill, and to ask for the free space of Settings.DataDir
 	MinFreeBytes uint64 // with less free space, commands that grow the store are refused; 0 means no check
@@ -135,7 +137,7 @@ func (c *Config) setDefaults() {
 	c.KeepLogTime = cmp.Or(c.KeepLogTime, 30*time.Minute)
 	c.Transport = cmp.Or[Transport](c.Transport, nopTransport{})
 	c.Writers = cmp.Or(c.Writers, throttle.New())
-	c.Clock = cmp.Or(c.Clock, SystemClock())
+	c.Clock = cmp.Or(c.Clock, clock.System())
 	c.Observer = cmp.Or[Observer](c.Observer, nopObserver{})
 }
 
@@ -153,9 +155,9 @@ type Node struct {
 
 	queue     *proposalQueue
 	reads     readQueue
-	inbox     inbox                           // messages from other members
-	loopTasks mailbox[func(*loopState) error] // other tasks for the loop; see Node.runOnLoop
-	loop      mailbox[replica.Work]           // finished work for the replica; its wake channel wakes the loop
+	inbox     inbox                                   // messages from other members
+	loopTasks mailbox.Mailbox[func(*loopState) error] // other tasks for the loop; see Node.runOnLoop
+	loop      mailbox.Mailbox[replica.Work]           // finished work for the replica; its wake channel wakes the loop
 	writer    writer
 	flusher   flusher
 	applier   applier
@@ -198,11 +200,11 @@ func New(c Config) *Node {
 	s, m := &c.Settings, c.Replica.Machine()
 	n := &Node{
 		Config:     c,
-		TokenUses:  TokenUses{newMailbox[*auth.Token]()},
+		TokenUses:  TokenUses{mailbox.New[*auth.Token]()},
 		AlarmCheck: make(AlarmCheck, 1),
 		queue:      newProposalQueue(int(s.MaxPendingRequests), int(s.MaxPendingBytes)),
-		loop:       newMailbox[replica.Work](),
-		loopTasks:  newMailbox[func(*loopState) error](),
+		loop:       mailbox.New[replica.Work](),
+		loopTasks:  mailbox.New[func(*loopState) error](),
 		metrics:    newMetrics(c.Registerer),
 		ready:      make(chan struct{}),
 		failed:     make(chan struct{}),
@@ -213,10 +215,16 @@ func New(c Config) *Node {
 	quota, _ := s.Quota()
 	n.Space = Space{node: n, Quota: quota, wanted: make(chan struct{}, 1)}
 	n.Purger = Purger{n, semaphore.NewWeighted(1)}
-	n.writer = writer{node: n, queue: newMailbox[*replica.Append](), tasks: newMailbox[func() error](), prepare: make(chan struct{}, 1)}
-	n.applier = applier{node: n, queue: newMailbox[replica.Work](), pause: make(chan pauseRequest), lastIndex: m.Applied().Index, alarms: m.Alarms()}
+	n.writer = writer{
+		node: n, queue: mailbox.New[*replica.Append](), tasks: mailbox.New[func() error](),
+		prepare: make(chan struct{}, 1),
+	}
+	n.applier = applier{
+		node: n, queue: mailbox.New[replica.Work](), pause: make(chan pauseRequest),
+		lastIndex: m.Applied().Index, alarms: m.Alarms(),
+	}
 	n.lookahead = lookahead{node: n, wake: make(chan struct{}, 1)}
-	n.stores = stores{node: n, closing: newMailbox[*retiredStore]()}
+	n.stores = stores{node: n, closing: mailbox.New[*retiredStore]()}
 	n.flusher.node, n.Peers.node, n.Trust.node = n, n, n
 	n.reads.init(c.Boot)
 	n.queue.init(c.Boot)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"holdfast/internal/cluster/space"
+	"holdfast/internal/lib/clock"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/shell"
 	"holdfast/internal/lib/wakeup"
@@ -53,7 +54,7 @@ func (m maintenance) awaitRoom(swept ident.Revision) error {
 	m.noRoomPause = min(max(2*m.noRoomPause, minNoRoomPause), maxNoRoomPause)
 	enough := min(m.DB.Free()+m.DB.LevelBytes()/16, m.DB.RoomToReclaim())
 	for end := n.now() + m.noRoomPause; n.now() < end; {
-		if err := Sleep(m.ctx, n.Clock, minNoRoomPause); err != nil {
+		if err := clock.Sleep(m.ctx, n.Clock, minNoRoomPause); err != nil {
 			return err
 		}
 		if m.DB.Free() >= enough || m.KV.DeletedRevision() > swept {
@@ -72,7 +73,7 @@ func (n *Node) AwaitReclaimed(ctx context.Context) error {
 		if done, err := n.reclaimed(full); done || err != nil {
 			return err
 		}
-		if err := Sleep(ctx, n.Clock, meterInterval); err != nil {
+		if err := clock.Sleep(ctx, n.Clock, meterInterval); err != nil {
 			return err
 		}
 	}

@@ -101,9 +101,7 @@ func TestStopWhileParked(t *testing.T) {
 		answered <- err
 	}()
 	until(t, "the applier to be handed what was proposed", func() bool {
-		r.applier.queue.mu.Lock()
-		defer r.applier.queue.mu.Unlock()
-		return len(r.applier.queue.mu.values) > 0
+		return r.applier.queue.Len() > 0
 	})
 	check(t, r.stop())
 	if now := r.Replica.Machine().Applied(); now != at {

@@ -102,6 +102,6 @@ func (p *Peers) stopRemoved(why error) {
 
 // runOnLoop passes a function to the loop, which runs it in its next turn.
 func (n *Node) runOnLoop(do func(*loopState) error) {
-	n.loopTasks.put(do)
-	n.loop.signal()
+	n.loopTasks.Put(do)
+	n.loop.Signal()
 }

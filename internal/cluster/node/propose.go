@@ -115,7 +115,7 @@ func (n *Node) askAllowance(writes []*proposal) {
 			n.queue.failAll([]*proposal{p}, err)
 		}
 	}
-	n.loop.signal()
+	n.loop.Signal()
 }
 
 // enqueue puts a command into the queue with its origin and deadline, and wakes the loop. It refuses a client's command
@@ -142,7 +142,7 @@ func (n *Node) enqueue(c command.Command, caller Caller, allowed bool) (*proposa
 		return nil, err
 	}
 	if first {
-		n.loop.signal()
+		n.loop.Signal()
 	}
 	if c.Kind == command.KindLeaseRenew {
 		wakeup.Signal(n.lookahead.wake)

@@ -10,6 +10,7 @@ import (
 	"go.uber.org/zap"
 	"golang.org/x/sync/semaphore"
 
+	"holdfast/internal/lib/clock"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/throttle"
 	"holdfast/internal/state/machine"
@@ -157,7 +158,7 @@ func (p *purge) wait() error {
 	if p.node.Damaged() || p.node.Corrupt() {
 		return errPurgeRefused
 	}
-	return Sleep(p.ctx, p.node.Clock, purgePause)
+	return clock.Sleep(p.ctx, p.node.Clock, purgePause)
 }
 
 // purgeLog replaces all files of the log, because old entries hold the purged values. An entry can go only when the

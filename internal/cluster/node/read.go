@@ -175,7 +175,7 @@ func (n *Node) ReadIndex(ctx context.Context) error {
 		return err
 	}
 	if first {
-		n.loop.signal()
+		n.loop.Signal()
 	}
 	timeout := n.Clock.NewTimer(n.requestTimeout())
 	defer timeout.Stop()
@@ -209,7 +209,7 @@ func (n *Node) confirmLeader(ctx context.Context) (ident.Index, error) {
 	if err != nil {
 		return 0, err
 	}
-	n.loop.signal()
+	n.loop.Signal()
 	n.reads.mu.Lock()
 	if batch.confirmed == nil {
 		batch.confirmed = make(chan struct{})

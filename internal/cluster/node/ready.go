@@ -39,7 +39,7 @@ func (l *loopState) checkReady(applied ident.Index) {
 		}
 		if r.batch == nil && r.target == 0 {
 			r.batch, _, _ = l.node.reads.join()
-			l.node.loop.signal()
+			l.node.loop.Signal()
 		}
 		if r.batch != nil && closed(r.batch.done) {
 			if r.batch.err == nil {

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"time"
 
-	"holdfast/internal/lib/throttle"
+	"holdfast/internal/lib/clock"
 	"holdfast/internal/lib/wakeup"
 	"holdfast/internal/storage/store"
 )
@@ -33,7 +33,7 @@ func (m maintenance) watchSpace() error {
 		if r.Due || m.DB.NeedsTidy() || m.DB.NeedsSeparating() {
 			wakeup.Signal(m.wakeReclaimer)
 		}
-		if err := Sleep(m.ctx, n.Clock, meterInterval); err != nil {
+		if err := clock.Sleep(m.ctx, n.Clock, meterInterval); err != nil {
 			return err
 		}
 		if first {
@@ -77,7 +77,7 @@ func (m maintenance) reclaim() error {
 	pause := m.budget.spend(started, ended)
 	// The urgency may rise during the pause.
 	for err == nil && n.now()-ended < m.shorten(pause) {
-		err = Sleep(m.ctx, n.Clock, meterInterval)
+		err = clock.Sleep(m.ctx, n.Clock, meterInterval)
 	}
 	return err
 }

@@ -14,6 +14,7 @@ import (
 	"holdfast/internal/cluster/snapshot"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/invariant"
+	"holdfast/internal/lib/mailbox"
 )
 
 // The sending side of snapshots. When raft reports that a member needs a snapshot, the node opens a
@@ -22,9 +23,9 @@ import (
 // Snapshots holds the snapshots that are being sent or received.
 type Snapshots struct {
 	node   *Node
-	wanted mailbox[*raftpb.Message] // raft's requests to send a snapshot
-	count  atomic.Uint64            // snapshots and backups so far
-	noRoom atomic.Pointer[error]    // why the last chunk that arrived did not fit on the disk, or nil
+	wanted mailbox.Mailbox[*raftpb.Message] // raft's requests to send a snapshot
+	count  atomic.Uint64                    // snapshots and backups so far
+	noRoom atomic.Pointer[error]            // why the last chunk that arrived did not fit on the disk, or nil
 
 	mu struct {
 		sync.Mutex
@@ -37,7 +38,7 @@ type Snapshots struct {
 }
 
 func (s *Snapshots) init(n *Node) {
-	s.node, s.wanted = n, newMailbox[*raftpb.Message]()
+	s.node, s.wanted = n, mailbox.New[*raftpb.Message]()
 	s.mu.sending = make(map[ident.MemberID]*outgoingSnapshot)
 	s.mu.complete = make(map[ident.Position]*incomingSnapshot)
 }

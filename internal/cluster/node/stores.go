@@ -9,6 +9,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"holdfast/internal/lib/mailbox"
 	"holdfast/internal/state/machine"
 	"holdfast/internal/storage/datadir"
 	"holdfast/internal/storage/store"
@@ -45,7 +46,7 @@ func (s *Stores) lock() (unlock func()) {
 // stores is the node's record of the stores beside the current one.
 type stores struct {
 	node    *Node
-	closing mailbox[*retiredStore]
+	closing mailbox.Mailbox[*retiredStore]
 
 	unfinished struct { // see unfinished.go
 		sync.Mutex
@@ -63,7 +64,7 @@ type retiredStore struct {
 
 // retire hands a store over to be closed and removed when its last reader has finished.
 func (st *stores) retire(name string, m *machine.Machine) {
-	st.closing.put(&retiredStore{name, m})
+	st.closing.Put(&retiredStore{name, m})
 }
 
 // remove closes and removes a retired store unless it has readers. It reports whether the store is
@@ -103,22 +104,22 @@ func (st *stores) run() {
 	defer ticker.Stop()
 	var old []*retiredStore
 	defer func() {
-		st.closing.put(old...) // closeRetired closes them
+		st.closing.Put(old...) // closeRetired closes them
 		st.node.Snapshots.close()
 	}()
 	for {
-		old = slices.DeleteFunc(append(old, st.closing.take(nil)...), st.remove)
+		old = slices.DeleteFunc(append(old, st.closing.Take(nil)...), st.remove)
 		st.node.Snapshots.expire()
 		st.expireUnfinished()
-		for _, m := range st.node.Snapshots.wanted.take(nil) {
+		for _, m := range st.node.Snapshots.wanted.Take(nil) {
 			st.node.Snapshots.send(m)
 		}
 		select {
 		case <-st.node.stop:
 			return
 		case <-ticker.C():
-		case <-st.closing.wake:
-		case <-st.node.Snapshots.wanted.wake:
+		case <-st.closing.Wake():
+		case <-st.node.Snapshots.wanted.Wake():
 		}
 	}
 }
@@ -126,7 +127,7 @@ func (st *stores) run() {
 // closeRetired closes the remaining retired stores after every goroutine has ended, and waits for their readers first.
 // The next start removes their directories.
 func (st *stores) closeRetired() {
-	for _, r := range st.closing.take(nil) {
+	for _, r := range st.closing.Take(nil) {
 		if r.machine != nil {
 			r.machine.DB().AwaitReaders()
 		}

@@ -75,7 +75,7 @@ func runCounter(n *Node) {
 		}
 		count.Run(n.KV().ScanSize)
 		if q.admitAfter(count) { // it wakes the counter again if there is more to count
-			n.loop.signal()
+			n.loop.Signal()
 		}
 	}
 }

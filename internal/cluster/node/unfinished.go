@@ -11,6 +11,7 @@ import (
 
 	"holdfast/internal/cluster/snapshot"
 	"holdfast/internal/cluster/transport"
+	"holdfast/internal/lib/clock"
 	"holdfast/internal/lib/ident"
 )
 
@@ -102,7 +103,7 @@ func (s *Snapshots) askPieces(to ident.MemberID, id uint64, after []byte) ([]sna
 		if _, refused := errors.AsType[*transport.RemoteError](err); refused {
 			return nil, nil
 		}
-		_ = Sleep(s.node.life, s.node.Clock, time.Second) // a member that stops tries again at once
+		_ = clock.Sleep(s.node.life, s.node.Clock, time.Second) // a member that stops tries again at once
 	}
 	return nil, err
 }

@@ -7,6 +7,7 @@ import (
 
 	"holdfast/internal/cluster/replica"
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/lib/mailbox"
 )
 
 // The log is a series of segment files. A spare is a segment that is created ahead, so that no append waits for it.
@@ -19,9 +20,9 @@ const idleInterval = time.Second
 // writer is the state of the goroutine that owns the log.
 type writer struct {
 	node    *Node
-	queue   mailbox[*replica.Append]
-	prepare chan struct{}         // holds a token while a spare segment is wanted
-	tasks   mailbox[func() error] // run after the appends that were queued before them; an error stops the member
+	queue   mailbox.Mailbox[*replica.Append]
+	prepare chan struct{}                 // holds a token while a spare segment is wanted
+	tasks   mailbox.Mailbox[func() error] // run after the appends queued before them; an error stops the member
 
 	queued, written atomic.Uint64 // appends since the start, for the monitor
 
@@ -35,7 +36,7 @@ type writer struct {
 // do runs a task on the writer's goroutine, after the appends that are queued now, and returns its error.
 func (w *writer) do(task func() error) error {
 	done := make(chan error, 1)
-	w.tasks.put(func() error {
+	w.tasks.Put(func() error {
 		done <- task()
 		w.wantSpare()
 		return nil
@@ -51,7 +52,7 @@ func (w *writer) do(task func() error) error {
 // truncate has the log truncated up to an index that the store h has flushed (node.N3). Nothing happens if another
 // store is current by then or on its way, because that store may be older and need the log.
 func (w *writer) truncate(through ident.Index, h *Handle) {
-	w.tasks.put(func() error {
+	w.tasks.Put(func() error {
 		if w.node.Snapshots.refetching() || h != w.node.current.Load() {
 			return nil // a later truncation includes this one
 		}
@@ -70,8 +71,8 @@ func (w *writer) run() error {
 	quietTicks := 0
 	size := log.Bytes()
 	for {
-		tasks := w.tasks.take(nil) // before the appends, so that no task overtakes one
-		appends = w.queue.take(appends)
+		tasks := w.tasks.Take(nil) // before the appends, so that no task overtakes one
+		appends = w.queue.Take(appends)
 		if len(appends) > 0 {
 			quietTicks = 0
 			if err := w.write(appends); err != nil {
@@ -98,8 +99,8 @@ func (w *writer) run() error {
 		select {
 		case <-w.node.stop:
 			return nil
-		case <-w.queue.wake:
-		case <-w.tasks.wake:
+		case <-w.queue.Wake():
+		case <-w.tasks.Wake():
 		case <-ticker.C():
 			if quietTicks++; quietTicks == 1 { // idle only if nothing arrives until the next tick
 				continue
@@ -147,7 +148,7 @@ func (w *writer) write(appends []*replica.Append) error {
 		for _, a := range appends[:count] {
 			finished = append(finished, a)
 		}
-		n.loop.put(finished...)
+		n.loop.Put(finished...)
 		appends = appends[count:]
 	}
 	return nil
@@ -201,7 +202,7 @@ func (w *writer) runPreparer() {
 		// An error is not a failure yet. The current segment still has space, and the check of the free
 		// space refuses commands that grow the store before it is full. The writer asks again.
 		w.node.Space.setSpareError(err)
-		w.tasks.put(func() error {
+		w.tasks.Put(func() error {
 			w.preparing = false
 			if made == "" {
 				return nil

@@ -14,6 +14,7 @@ import (
 
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/cluster/survey"
+	"holdfast/internal/lib/clock"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/machine"
@@ -115,7 +116,7 @@ func (k *Keeper) roll(mark string) (r member.Roll, due []member.Member, err erro
 
 // Run removes unlisted members, and corrects the peer URL of a cluster of one, until ctx ends.
 func (k *Keeper) Run(ctx context.Context) {
-	node.Every(ctx, k.node.Clock, interval, func() {
+	clock.Every(ctx, k.node.Clock, interval, func() {
 		r, due, err := k.roll("")
 		switch {
 		case err != nil:

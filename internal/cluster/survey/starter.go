@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"holdfast/internal/cluster/node"
+	"holdfast/internal/lib/clock"
 	"holdfast/internal/state/member"
 	"holdfast/internal/storage/datadir"
 )
@@ -20,7 +20,7 @@ type Starter struct {
 	Settings
 	Dir     *datadir.Dir
 	Network Network
-	Clock   node.Clock
+	Clock   clock.Clock
 
 	// List returns the list of --peers, which replaces Peers, Marked and Listed. With an error it returns the last good
 	// one. It is nil with etcd's flags.

@@ -42,6 +42,7 @@ import (
 	"holdfast/internal/feature/audit/auditor"
 	"holdfast/internal/feature/recovery/archiver"
 	"holdfast/internal/feature/recovery/objstore"
+	"holdfast/internal/lib/clock"
 	"holdfast/internal/lib/crypt"
 	"holdfast/internal/lib/event"
 	"holdfast/internal/lib/filelimit"
@@ -97,7 +98,7 @@ type Options struct {
 	// for a member that never has others. The caller closes the result, after Stop.
 	Transport func(Identity) (node.Transport, error)
 	// Clock is the member's time; nil means the system's clock.
-	Clock node.Clock
+	Clock clock.Clock
 	// ObjectStore opens the location of --archive. If it is nil, objstore.Open does.
 	ObjectStore func(place string) objstore.Store
 	// ManualCompactions switches Pebble's automatic compactions off. The caller compacts through store.DB.

@@ -6,7 +6,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"holdfast/internal/cluster/node"
+	"holdfast/internal/lib/clock"
 	"holdfast/internal/lib/directory"
 	"holdfast/internal/lib/filelimit"
 	"holdfast/internal/lib/namedfs"
@@ -47,7 +47,7 @@ func (m *Member) keep(dir string) error {
 // checkFiles writes deleted files back until ctx ends, and stops the member if its directory is moved. It begins with
 // the node, because a start lasts as long as the member needs to catch up.
 func (m *Member) checkFiles(ctx context.Context) {
-	node.Every(ctx, m.node.Clock, presentInterval, func() {
+	clock.Every(ctx, m.node.Clock, presentInterval, func() {
 		if err := m.files.Check(); err != nil {
 			m.node.Fail(err)
 		}

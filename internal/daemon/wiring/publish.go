@@ -9,8 +9,8 @@ import (
 
 	"go.uber.org/zap"
 
-	"holdfast/internal/cluster/node"
 	"holdfast/internal/config"
+	"holdfast/internal/lib/clock"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/member"
@@ -40,7 +40,7 @@ func (m *Member) publish(ctx context.Context) {
 			lastError = err.Error()
 			m.o.Logger.Warn("could not publish the name and the client URLs of this member; will retry", zap.Error(err))
 		}
-		_ = node.Sleep(ctx, m.node.Clock, publishRetryInterval) // the next attempt fails if ctx has ended
+		_ = clock.Sleep(ctx, m.node.Clock, publishRetryInterval) // the next attempt fails if ctx has ended
 	}
 }
 

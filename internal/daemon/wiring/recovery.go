@@ -9,11 +9,11 @@ import (
 
 	"go.uber.org/zap"
 
-	"holdfast/internal/cluster/node"
 	"holdfast/internal/cluster/survey"
 	"holdfast/internal/feature/recovery/archive"
 	"holdfast/internal/feature/recovery/archiver"
 	"holdfast/internal/feature/recovery/takeover"
+	"holdfast/internal/lib/clock"
 	"holdfast/internal/lib/event"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/machine"
@@ -94,7 +94,7 @@ func (m *Member) completeRecovery() error {
 			return err
 		}
 		// The revision is fixed before the first step, so that every repetition uses the same one.
-		now := cmp.Or(m.o.Clock, node.SystemClock()).Wall()
+		now := cmp.Or(m.o.Clock, clock.System()).Wall()
 		if to := takeover.RevisionAtStart(plan.To, now, m.marks.Lineage); to != plan.To {
 			plan.To = to
 			if err := m.dir.SetRecoveryPlan(plan); err != nil {
@@ -140,6 +140,6 @@ func (m *Member) completeRecovery() error {
 func (m *Member) ownEntry(kind command.Kind, payload []byte) []byte {
 	c := command.Command{Kind: kind, AuthRevision: command.ByMember, Payload: payload,
 		Origin: command.Origin{Member: m.dir.Identity().Member}}
-	wall := cmp.Or(m.o.Clock, node.SystemClock()).Wall()
+	wall := cmp.Or(m.o.Clock, clock.System()).Wall()
 	return command.AppendEntry(nil, &command.Entry{Wall: wall.UnixNano(), Commands: []command.Command{c}})
 }

@@ -10,10 +10,10 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/protobuf/proto"
 
-	"holdfast/internal/cluster/node"
 	"holdfast/internal/cluster/replica"
 	"holdfast/internal/cluster/survey"
 	"holdfast/internal/config"
+	"holdfast/internal/lib/clock"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/member"
@@ -178,7 +178,7 @@ func (m *Member) rejoin(b Bootstrap) error {
 // to whole seconds so that members agree. A late member takes the term of its running cluster (0 if none)
 // instead, so that it does not depose the leader.
 func (m *Member) raiseTerm(running uint64) error {
-	term := uint64(max(0, cmp.Or(m.o.Clock, node.SystemClock()).Wall().Unix())) * 1000
+	term := uint64(max(0, cmp.Or(m.o.Clock, clock.System()).Wall().Unix())) * 1000
 	switch {
 	case m.config.ForceNewCluster && len(m.state.Members()) > 1, m.marks.Recovery.ID != 0:
 		return replica.RaiseTerm(m.log, m.state, max(term, running))

@@ -9,12 +9,12 @@ import (
 	"slices"
 	"time"
 
-	"holdfast/internal/cluster/node"
 	"holdfast/internal/cluster/replica"
 	"holdfast/internal/cluster/survey"
 	"holdfast/internal/config"
 	"holdfast/internal/feature/recovery/archive"
 	"holdfast/internal/feature/recovery/takeover"
+	"holdfast/internal/lib/clock"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/storage/datadir"
 )
@@ -92,7 +92,7 @@ func (s *Stopped) Examine(ctx context.Context, network survey.Network) (f takeov
 	if f.Archive = m.config.Archive; f.Archive != "" {
 		f.Archived, f.ArchiveErr = m.archivedRevision(ctx, archiveTimeout)
 	}
-	f.Now = cmp.Or(m.o.Clock, node.SystemClock()).Wall()
+	f.Now = cmp.Or(m.o.Clock, clock.System()).Wall()
 	return f, ctx.Err() // a survey that was cut short has seen nothing
 }
 

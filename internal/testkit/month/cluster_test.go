@@ -16,9 +16,9 @@ import (
 	"go.uber.org/zap"
 	"golang.org/x/sync/errgroup"
 
-	"holdfast/internal/cluster/node"
 	"holdfast/internal/daemon"
 	"holdfast/internal/daemon/wiring"
+	"holdfast/internal/lib/clock"
 	"holdfast/internal/lib/tlsconf"
 	"holdfast/internal/testkit/membertest"
 	"holdfast/internal/testkit/servertest"
@@ -85,7 +85,7 @@ func (c *cluster) options() daemon.Options {
 		Sizes: wiring.Sizes{SegmentBytes: 1 << 20, MemTableBytes: 1 << 20, FlushLogBytes: 1 << 20,
 			KeepLogBytes:    1 << 20,
 			ArchiveInterval: tick},
-		Env: daemon.Environment{CertificateLife: 18 * time.Hour, Clock: coarseClock{node.SystemClock()}},
+		Env: daemon.Environment{CertificateLife: 18 * time.Hour, Clock: coarseClock{clock.System()}},
 		FS:  unsyncedDisk{vfs.Default},
 	}
 }

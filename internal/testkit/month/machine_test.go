@@ -8,7 +8,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"holdfast/internal/cluster/node"
+	"holdfast/internal/lib/clock"
 )
 
 // Nearly all of a virtual day's CPU time goes into polling and syncs. This file makes those cheaper.
@@ -17,9 +17,9 @@ import (
 const tick = 5 * time.Second
 
 // coarseClock leaves all periods above tick as they are.
-type coarseClock struct{ node.Clock }
+type coarseClock struct{ clock.Clock }
 
-func (c coarseClock) NewTicker(d time.Duration) node.Timer { return c.Clock.NewTicker(max(d, tick)) }
+func (c coarseClock) NewTicker(d time.Duration) clock.Timer { return c.Clock.NewTicker(max(d, tick)) }
 
 // unsyncedDisk skips the syncs of new files and of directories. The test cuts no power.
 type unsyncedDisk struct{ vfs.FS }

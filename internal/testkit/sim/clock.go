@@ -8,11 +8,11 @@ import (
 	"sync"
 	"time"
 
-	"holdfast/internal/cluster/node"
+	"holdfast/internal/lib/clock"
 )
 
-// clock is the clock of one host. It can run fast or slow, stop, and show any time of day.
-type clock struct {
+// hostClock is the clock of one host. It can run fast or slow, stop, and show any time of day.
+type hostClock struct {
 	host *host
 
 	mu struct {
@@ -25,14 +25,14 @@ type clock struct {
 	}
 }
 
-func newClock(h *host) *clock {
-	c := &clock{host: h}
+func newClock(h *host) *hostClock {
+	c := &hostClock{host: h}
 	c.mu.rate = 1
 	return c
 }
 
 // read returns the monotonic time. The lock is held.
-func (c *clock) read() time.Duration {
+func (c *hostClock) read() time.Duration {
 	if c.mu.stands {
 		return c.mu.local
 	}
@@ -40,7 +40,7 @@ func (c *clock) read() time.Duration {
 }
 
 // set changes the rate of the clock. Timers that are already set keep their time.
-func (c *clock) set(rate float64, stands bool) {
+func (c *hostClock) set(rate float64, stands bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.mu.local = c.read()
@@ -48,14 +48,14 @@ func (c *clock) set(rate float64, stands bool) {
 	c.mu.rate, c.mu.stands = rate, stands
 }
 
-func (c *clock) rate() float64 {
+func (c *hostClock) rate() float64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.mu.rate
 }
 
 // jump changes the time of day.
-func (c *clock) jump(d time.Duration) {
+func (c *hostClock) jump(d time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.mu.wall += d
@@ -64,11 +64,11 @@ func (c *clock) jump(d time.Duration) {
 // lifeClock is a host's clock for one life of its member. Its timers do not fire after the end of
 // that life.
 type lifeClock struct {
-	*clock
+	*hostClock
 	life *life
 }
 
-var _ node.Clock = lifeClock{}
+var _ clock.Clock = lifeClock{}
 
 // Now returns the host's monotonic time.
 func (c lifeClock) Now() time.Duration {
@@ -85,12 +85,12 @@ func (c lifeClock) Wall() time.Time {
 }
 
 // NewTicker returns a timer that fires every d.
-func (c lifeClock) NewTicker(d time.Duration) node.Timer { return c.timer(d, d) }
+func (c lifeClock) NewTicker(d time.Duration) clock.Timer { return c.timer(d, d) }
 
 // NewTimer returns a timer that fires once.
-func (c lifeClock) NewTimer(d time.Duration) node.Timer { return c.timer(d, 0) }
+func (c lifeClock) NewTimer(d time.Duration) clock.Timer { return c.timer(d, 0) }
 
-func (c lifeClock) timer(d, every time.Duration) node.Timer {
+func (c lifeClock) timer(d, every time.Duration) clock.Timer {
 	t := &timer{clock: c, c: make(chan time.Time, 1), every: every}
 	// Each life has its own sources. A life that has ended still sets timers while it stops, in no fixed order (Z3).
 	t.source = c.host.w.source(fmt.Sprintf("clock %s/%d %s", c.host.name, c.life.number, caller()))
@@ -107,7 +107,7 @@ func caller() string {
 	for {
 		frame, more := frames.Next()
 		name := frame.Function[strings.LastIndexByte(frame.Function, '/')+1:]
-		if shared := name == "node.Sleep" || name == "node.Every"; !shared || !more {
+		if shared := name == "clock.Sleep" || name == "clock.Every"; !shared || !more {
 			return name
 		}
 	}

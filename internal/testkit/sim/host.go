@@ -36,7 +36,7 @@ type host struct {
 	number int
 	name   string
 	id     ident.MemberID
-	clock  *clock
+	clock  *hostClock
 	disk   *disk
 	hello  transport.Hello
 	joins  bool // the member was added to an existing cluster

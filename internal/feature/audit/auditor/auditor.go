@@ -14,6 +14,7 @@ import (
 	"holdfast/internal/cluster/leadertask"
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/feature/audit/auditlog"
+	"holdfast/internal/lib/clock"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/changelog"
 	"holdfast/internal/state/command"
@@ -32,7 +33,7 @@ type Config struct {
 	Node     *node.Node
 	Versions *leadertask.Versions
 	Logger   *zap.Logger
-	Clock    node.Clock // nil means the system's clock
+	Clock    clock.Clock // nil means the system's clock
 
 	File         string // the audit file; "" for none
 	Options      auditlog.Options
@@ -48,7 +49,7 @@ type Auditor struct {
 	node       *node.Node
 	versions   *leadertask.Versions
 	log        *zap.Logger
-	clock      node.Clock
+	clock      clock.Clock
 	notices    noticeQueue
 	operations noticeQueue // a queue of their own, so that a flood of refusals cannot hide one
 	writer     *writer     // nil without a file
@@ -79,7 +80,7 @@ const (
 // New returns an Auditor. It opens the audit file if there is one.
 func New(c Config) *Auditor {
 	a := &Auditor{node: c.Node, versions: c.Versions, mayHaveRecords: true, maxChangelogBytes: cmp.Or(c.MaxChangelogBytes, defaultChangelogBytes)}
-	a.log, a.clock = cmp.Or(c.Logger, zap.NewNop()), cmp.Or(c.Clock, node.SystemClock())
+	a.log, a.clock = cmp.Or(c.Logger, zap.NewNop()), cmp.Or(c.Clock, clock.System())
 	if c.File != "" {
 		a.writer = newWriter(&c, a.log, a.clock)
 	}
@@ -101,7 +102,7 @@ func (a *Auditor) Run(ctx context.Context) {
 	if a.writer != nil {
 		writing.Go(func() { a.writer.run(ctx) })
 	}
-	node.Every(ctx, a.clock, tickInterval, func() {
+	clock.Every(ctx, a.clock, tickInterval, func() {
 		err := errors.Join(a.updateReader(ctx), a.proposeOperations(ctx), a.proposeNotices(ctx), a.pruneChangelog())
 		if err != nil && ctx.Err() == nil {
 			a.log.Warn("an audit task failed; will retry", zap.Error(err))
@@ -310,7 +311,7 @@ func (a *Auditor) Lines(ctx context.Context, period auditlog.Period, follow bool
 		if !follow {
 			return errEnd
 		}
-		return node.Sleep(ctx, a.clock, writeInterval)
+		return clock.Sleep(ctx, a.clock, writeInterval)
 	}, func(text []byte) error {
 		if !period.Includes(text) {
 			return ctx.Err()

@@ -13,6 +13,7 @@ import (
 
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/feature/audit/auditlog"
+	"holdfast/internal/lib/clock"
 	"holdfast/internal/lib/directory"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/changelog"
@@ -33,7 +34,7 @@ const (
 type writer struct {
 	node     *node.Node
 	log      *zap.Logger
-	clock    node.Clock
+	clock    clock.Clock
 	path     string
 	options  auditlog.Options
 	filter   filter
@@ -61,7 +62,7 @@ type fileState struct {
 	prunable            ident.Index    // up to here the file needs no changelog records, even after a restart
 }
 
-func newWriter(c *Config, log *zap.Logger, clock node.Clock) *writer {
+func newWriter(c *Config, log *zap.Logger, clock clock.Clock) *writer {
 	w := &writer{node: c.Node, log: log, clock: clock, path: c.File, options: c.Options,
 		filter: filter{users: c.SkipUsers, prefixes: c.SkipPrefixes}, required: c.Required, perPass: maxRecordsPerPass}
 	id := c.Node.Identity
@@ -76,7 +77,7 @@ func newWriter(c *Config, log *zap.Logger, clock node.Clock) *writer {
 
 // run writes the new changelog records once in each writeInterval, and a last time when ctx ends.
 func (w *writer) run(ctx context.Context) {
-	node.Every(ctx, w.clock, writeInterval, func() { w.handleResult(w.writePending(ctx)) })
+	clock.Every(ctx, w.clock, writeInterval, func() { w.handleResult(w.writePending(ctx)) })
 	if w.handleResult(w.writePending(ctx)); w.file == nil && w.failure.Load() == nil {
 		w.handleResult(w.writePending(ctx)) // the file was moved
 	}
@@ -144,7 +145,8 @@ func (w *writer) publish(revision ident.Revision) {
 func (w *writer) waitCaughtUp(ctx context.Context) {
 	target := uint64(w.node.Applied().Position.Index)
 	for range 40 {
-		if !w.node.ChangelogEnabled() || w.failure.Load() != nil || w.done.Load() >= target || node.Sleep(ctx, w.clock, writeInterval/10) != nil {
+		ended := !w.node.ChangelogEnabled() || w.failure.Load() != nil || w.done.Load() >= target
+		if ended || clock.Sleep(ctx, w.clock, writeInterval/10) != nil {
 			return
 		}
 	}

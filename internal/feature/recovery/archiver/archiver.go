@@ -44,6 +44,7 @@ import (
 	"holdfast/internal/cluster/revtime"
 	"holdfast/internal/feature/recovery/archive"
 	"holdfast/internal/feature/recovery/objstore"
+	"holdfast/internal/lib/clock"
 	"holdfast/internal/lib/crypt"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/machine"
@@ -101,7 +102,7 @@ type Config struct {
 	BootID     uint64 // unique for each start of each member
 	Logger     *zap.Logger
 	Metrics    *Metrics
-	Clock      node.Clock // nil means the system's clock
+	Clock      clock.Clock // nil means the system's clock
 
 	Interval     time.Duration // between two segments; 0 means a second
 	FanIn        int           // how many files are merged into one; 0 means archive.FanIn
@@ -166,7 +167,7 @@ type outage struct {
 
 // New returns an Archiver. Until it has looked at the archive, compactions delete nothing.
 func New(c Config) *Archiver {
-	c.Clock = cmp.Or(c.Clock, node.SystemClock())
+	c.Clock = cmp.Or(c.Clock, clock.System())
 	c.Interval, c.FanIn, c.SegmentBytes = cmp.Or(c.Interval, time.Second), cmp.Or(c.FanIn, archive.FanIn), cmp.Or(c.SegmentBytes, maxSegmentBytes)
 	c.Node.KeepVersions(1)
 	c.Metrics.ahead.Set(notCompared)
@@ -204,7 +205,7 @@ func (a *Archiver) recoverPanic(ctx context.Context, task func(context.Context))
 // runWriter writes the latest changes once in each Interval while this member leads. Otherwise it polls how
 // far the leader has written.
 func (a *Archiver) runWriter(ctx context.Context) {
-	for pause := time.Duration(0); node.Sleep(ctx, a.Clock, pause) == nil; {
+	for pause := time.Duration(0); clock.Sleep(ctx, a.Clock, pause) == nil; {
 		began, period := a.Clock.Now(), a.Interval
 		_, leading := a.Node.ClusterTime()
 		var err error
@@ -241,7 +242,7 @@ func (a *Archiver) writeFinalSegment() {
 	defer cancel()
 	go func() {
 		defer cancel()
-		_ = node.Sleep(ctx, a.Clock, shutdownTimeout) // an error means that the write is done
+		_ = clock.Sleep(ctx, a.Clock, shutdownTimeout) // an error means that the write is done
 	}()
 	if err := a.write(ctx, true); err != nil {
 		a.Logger.Warn("the last changes are not in the archive yet; they will be written when there is a leader again", zap.Error(err))

@@ -23,6 +23,7 @@ import (
 	"holdfast/internal/feature/recovery/archive"
 	"holdfast/internal/feature/recovery/objstore"
 	"holdfast/internal/feature/recovery/restore"
+	"holdfast/internal/lib/clock"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/auth"
 	"holdfast/internal/state/command"
@@ -393,7 +394,9 @@ func TestRetention(t *testing.T) {
 	disk := vfs.NewMem()
 	ctx := context.Background()
 	timeline := archive.Timeline{ObjectStore: objstore.Directory(disk, "a"), Folder: archive.TimelineFolder(1)}
-	a := &Archiver{Config: Config{ObjectStore: timeline.ObjectStore, Retention: 3 * baseBackupInterval, FanIn: 4, Clock: node.SystemClock()}}
+	a := &Archiver{Config: Config{
+		ObjectStore: timeline.ObjectStore, Retention: 3 * baseBackupInterval, FanIn: 4, Clock: clock.System(),
+	}}
 	check(t, timeline.ObjectStore.Put(ctx, timeline.Folder+"/about", nil))
 	now := time.Now()
 	write := func(f archive.File, wall time.Time) {
@@ -434,7 +437,7 @@ func TestRetention(t *testing.T) {
 }
 
 // ahead is a clock that is years ahead.
-type ahead struct{ node.Clock }
+type ahead struct{ clock.Clock }
 
 func (a ahead) Wall() time.Time { return a.Clock.Wall().Add(1000 * baseBackupInterval) }
 

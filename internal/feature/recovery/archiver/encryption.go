@@ -10,9 +10,9 @@ import (
 
 	"go.uber.org/zap"
 
-	"holdfast/internal/cluster/node"
 	"holdfast/internal/feature/recovery/archive"
 	"holdfast/internal/holdfastpb"
+	"holdfast/internal/lib/clock"
 	"holdfast/internal/lib/crypt"
 )
 
@@ -124,7 +124,7 @@ func (a *Archiver) runRewrapping(ctx context.Context) {
 	var lastTimeline *archive.Timeline
 	var lastListed string
 	var due time.Duration
-	for a.keys != nil && node.Sleep(ctx, a.Clock, 2*a.Interval) == nil {
+	for a.keys != nil && clock.Sleep(ctx, a.Clock, 2*a.Interval) == nil {
 		timeline := a.writing.Load()
 		if timeline == nil {
 			continue

@@ -15,6 +15,7 @@ import (
 	"holdfast/internal/cluster/node/nodetest"
 	"holdfast/internal/feature/recovery/archive"
 	"holdfast/internal/feature/recovery/objstore"
+	"holdfast/internal/lib/clock"
 	"holdfast/internal/testkit/virtualtime"
 )
 
@@ -152,7 +153,7 @@ func TestIdleBases(t *testing.T) {
 	}
 	virtualtime.Test(t, func(t *testing.T) {
 		_, seats := nodetest.StartCluster(t, 1, slowTicks)
-		clock := &jumping{Clock: node.SystemClock()}
+		clock := &jumping{Clock: clock.System()}
 		r := begin(t, seats[0], vfs.NewMem(), func(c *Config) { c.Clock = clock })
 		defer r.stop()
 		<-r.seat.Ready()
@@ -170,7 +171,7 @@ func TestIdleBases(t *testing.T) {
 
 // jumping is a clock whose time of day can be put forward.
 type jumping struct {
-	node.Clock
+	clock.Clock
 	ahead atomic.Int64
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/feature/recovery/archive"
+	"holdfast/internal/lib/clock"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/throttle"
 	"holdfast/internal/state/mvcc"
@@ -94,7 +95,7 @@ func (a *Archiver) throttled(ctx context.Context, visit func(*archive.Row) error
 		if applied = a.Node.Applied().Position.Index; applied == before {
 			return nil
 		}
-		return node.Sleep(ctx, a.Clock, d)
+		return clock.Sleep(ctx, a.Clock, d)
 	}
 	scan := throttle.Scan{Share: throttle.Archiving, Now: a.Clock.Now, Resumed: a.Clock.Now(), Wait: wait}
 	return func(row *archive.Row) error {
@@ -108,7 +109,7 @@ func (a *Archiver) throttled(ctx context.Context, visit func(*archive.Row) error
 // waitConfirmed waits until a majority has confirmed this member's state at an index or a later one.
 func (a *Archiver) waitConfirmed(ctx context.Context, index ident.Index) error {
 	for began := a.Clock.Now(); a.Integrity.Confirmed() < index; {
-		if err := node.Sleep(ctx, a.Clock, confirmPollInterval); err != nil {
+		if err := clock.Sleep(ctx, a.Clock, confirmPollInterval); err != nil {
 			return err
 		}
 		if a.Clock.Now()-began > confirmTimeout {

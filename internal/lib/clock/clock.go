@@ -1,4 +1,5 @@
-package node
+// Package clock has the time of a member, as an interface that the simulator replaces.
+package clock
 
 import (
 	"context"
@@ -26,8 +27,8 @@ type Timer interface {
 	Stop()
 }
 
-// SystemClock returns the clock of the operating system.
-func SystemClock() Clock { return systemClock{time.Now()} }
+// System returns the clock of the operating system.
+func System() Clock { return systemClock{time.Now()} }
 
 type systemClock struct{ started time.Time }
 
