@@ -77,10 +77,10 @@ func (r *reports) take(into []event) []event {
 	return taken
 }
 
-// Adopted implements node.Observer. It is called when a snapshot has replaced the member's state.
+// Adopted implements node.Checker. It is called when a snapshot has replaced the member's state.
 func (g *Guard) Adopted() { g.reports.put(event{adopted: true}) }
 
-// Applied implements node.Observer. It queues the state digests that a committed batch has recorded, with the current
+// Applied implements node.Checker. It queues the state digests that a committed batch has recorded, with the current
 // voters, for the comparison with the other members.
 func (g *Guard) Applied(p *machine.Pending) {
 	reached := p.Checkpoints()
@@ -105,7 +105,7 @@ func memberIDs(list []uint64) (ids []ident.MemberID) {
 	return ids
 }
 
-// Report implements node.Observer. It takes a report of another member.
+// Report implements node.Checker. It takes a report of another member.
 func (g *Guard) Report(m transport.Message) {
 	r, err := digest.DecodeReport(m.Payload)
 	if err != nil {

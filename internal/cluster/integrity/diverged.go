@@ -22,7 +22,7 @@ type DivergenceFile struct {
 	Keep  func(proof string) error // must be durable
 }
 
-// Diverged implements node.Observer. The member refuses clients at once. The node's loop must not wait for the disk, so
+// Diverged implements node.Checker. The member refuses clients at once. The node's loop must not wait for the disk, so
 // recordDivergence writes the file.
 func (g *Guard) Diverged(proof string) {
 	g.divergence.Store(&proof)

@@ -17,7 +17,7 @@
 //	G3  While no majority agrees, every member refuses reads and writes. No member is in quarantine for that.
 //	G4  A member that has diverged from its leader refuses reads and writes, and is never repaired (diverged.go).
 //
-// Use: pass the Guard that New returns as node.Config.Observer. The node runs it.
+// Use: pass the Guard that New returns as node.Config.Checker. The node runs it.
 package integrity
 
 import (
@@ -55,7 +55,7 @@ type QuarantineFile struct {
 	Release func() error                           // must be durable
 }
 
-// Guard decides about the trust level of one node. It is the node's Observer. Any goroutine may call its methods.
+// Guard decides about the trust level of one node. It is the node's Checker. Any goroutine may call its methods.
 type Guard struct {
 	Config
 	node       *node.Node
@@ -67,7 +67,7 @@ type Guard struct {
 	diverged   chan struct{}          // closed when divergence is set
 }
 
-var _ node.Observer = (*Guard)(nil)
+var _ node.Checker = (*Guard)(nil)
 
 // New creates the Guard of one node.
 func New(c Config) *Guard {
@@ -79,7 +79,7 @@ func New(c Config) *Guard {
 	return g
 }
 
-// Begin implements node.Observer. It restores the quarantine or the divergence of an earlier run.
+// Begin implements node.Checker. It restores the quarantine or the divergence of an earlier run.
 func (g *Guard) Begin(n *node.Node) {
 	g.node = n
 	g.beginQuarantine()
@@ -88,7 +88,7 @@ func (g *Guard) Begin(n *node.Node) {
 	}
 }
 
-// Run implements node.Observer. It compares digests and scrubs the store until the node ends.
+// Run implements node.Checker. It compares digests and scrubs the store until the node ends.
 func (g *Guard) Run(ctx context.Context) {
 	g.running.Store(&ctx)
 	var group sync.WaitGroup
@@ -122,7 +122,7 @@ func (g *Guard) isSoleVoter() bool {
 	return !slices.ContainsFunc(voters, func(id uint64) bool { return ident.MemberID(id) != g.node.Identity.Member })
 }
 
-// Advise implements node.Observer. If the store is damaged, it adds what an operator can do.
+// Advise implements node.Checker. If the store is damaged, it adds what an operator can do.
 func (g *Guard) Advise(failure error) error {
 	var damage *store.Corruption
 	if !errors.As(failure, &damage) {
@@ -135,7 +135,7 @@ func (g *Guard) Advise(failure error) error {
 		"state again from the other members", failure, g.RepairCommand)
 }
 
-// Failed implements node.Observer. If damage has stopped the member and there is another member to
+// Failed implements node.Checker. If damage has stopped the member and there is another member to
 // fetch the state from, the next start begins in quarantine.
 func (g *Guard) Failed(failure error) {
 	var damage *store.Corruption

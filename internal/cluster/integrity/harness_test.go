@@ -37,7 +37,7 @@ var (
 )
 
 // guard returns the guard of a running member.
-func guard(s *seat) *Guard { return s.Observer.(*Guard) }
+func guard(s *seat) *Guard { return s.Checker.(*Guard) }
 
 // holds keeps the quarantines of a test's members across restarts.
 type holds struct {
@@ -67,10 +67,10 @@ func guarded(t *testing.T, n int, change func(settings)) (*network, []*seat, *ho
 		if change != nil {
 			change(settings{c, &g})
 		}
-		c.Observer = New(g)
+		c.Checker = New(g)
 	})
 	nodetest.RunPeriodically(t, all, func(ctx context.Context, n *node.Node) {
-		g := n.Observer.(*Guard)
+		g := n.Checker.(*Guard)
 		if g.MarkDue() {
 			n.LogTime()
 		}

@@ -17,7 +17,7 @@ import (
 // Members compare the hash of their keys at a revision (mvcc.HashKV), as in etcd. Unlike the
 // running digest, the hash also covers what a store has lost after it was written.
 
-// Hash implements node.Observer. It serves the peer call node.CallHash.
+// Hash implements node.Checker. It serves the peer call node.CallHash.
 func (g *Guard) Hash(ctx context.Context, request []byte) ([]byte, error) {
 	rev, err := decodeHashRequest(request)
 	if err != nil {

@@ -153,7 +153,7 @@ func (g *Guard) setNoQuorumAgrees(v digest.Verdict) {
 	g.updateTrust()
 }
 
-// Alarms implements node.Observer. CORRUPT alarms affect the member's trust level.
+// Alarms implements node.Checker. CORRUPT alarms affect the member's trust level.
 func (g *Guard) Alarms(alarms []machine.Alarm) {
 	g.readAlarms(alarms)
 	g.updateTrust()

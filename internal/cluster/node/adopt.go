@@ -143,7 +143,7 @@ func (w *writer) replaceMachine(m *machine.Machine, oldName string, discard bool
 	n.Peers.updateTransport()
 	n.metrics.applied(applied)
 	n.hub.Rebase(m.KV())
-	n.Observer.Adopted()
+	n.Checker.Adopted()
 	n.applier.notifyChanges()
 	replaced.cancel(store.ErrReplaced) // the maintenance moves to the new store
 	n.stores.retire(oldName, old)

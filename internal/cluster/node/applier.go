@@ -43,8 +43,8 @@ func (a *applier) load() admission.Load {
 }
 
 // run applies committed entries until the node stops, and pauses on request when its queue is empty. After
-// each batch, deliver publishes the new state and then notifies observers, watchers and, last, the callers
-// that wait for replies.
+// each batch, deliver publishes the new state and then notifies the Checker, the features, watchers and, last,
+// the callers that wait for replies.
 func (a *applier) run() error {
 	n := a.node
 	var work []replica.Work
@@ -75,7 +75,7 @@ func (a *applier) run() error {
 		n.metrics.applied(applied)
 		n.metrics.leases(p.LeaseCounts())
 		a.notifyChanges()
-		n.Observer.Applied(p)
+		n.Checker.Applied(p)
 		for _, onApplied := range n.OnApplied {
 			onApplied(p)
 		}
@@ -149,13 +149,13 @@ func (a *applier) run() error {
 	}
 }
 
-// notifyChanges tells the Observer if the set of alarms has changed, and wakes AwaitAlarm and AwaitFollowing.
+// notifyChanges tells the Checker if the set of alarms has changed, and wakes AwaitAlarm and AwaitFollowing.
 func (a *applier) notifyChanges() {
 	n := a.node
 	if alarms := n.Replica.Machine().Alarms(); !sameSlice(alarms, a.alarms) {
 		a.alarms = alarms
 		n.Space.noteAlarms()
-		n.Observer.Alarms(alarms)
+		n.Checker.Alarms(alarms)
 		n.stateChanged.notify()
 	}
 	if following := n.Following(); following != a.following {

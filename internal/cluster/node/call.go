@@ -9,7 +9,7 @@ import (
 	"holdfast/internal/lib/ident"
 )
 
-// CallHash is the peer call that asks for the hash of a member's keys. The Observer answers it.
+// CallHash is the peer call that asks for the hash of a member's keys. The Checker answers it.
 const CallHash = "hashkv"
 
 // CallLead is the peer call by which a leader asks its chosen successor whether it can lead. The answer is
@@ -49,7 +49,7 @@ func (p *Peers) Call(ctx context.Context, from ident.MemberID, method string, re
 	case CallLead:
 		return []byte(p.refusalToLead(ctx, request)), nil
 	case CallHash:
-		return p.node.Observer.Hash(ctx, request)
+		return p.node.Checker.Hash(ctx, request)
 	case CallReport, CallBusy, CallRecord, CallRenew, CallAssure, CallMayRenew, CallTimeline, CallRepair, CallFollow:
 		if h, ok := p.callHandlers.Load(name); ok {
 			return h.(CallHandler)(ctx, argument, request)

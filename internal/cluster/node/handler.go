@@ -98,7 +98,7 @@ func (l *loopState) receive(m transport.Message) error {
 		}
 		l.handleRejection(m.From, &f)
 	case transport.KindDigest:
-		l.node.Observer.Report(m)
+		l.node.Checker.Report(m)
 	case kindGone:
 		l.handleGone(m.From)
 	}
@@ -109,7 +109,7 @@ func (l *loopState) receive(m transport.Message) error {
 func (l *loopState) receiveRaft(m *raftpb.Message) error {
 	err := l.node.Replica.Receive(m)
 	if proof, ok := errors.AsType[*replica.Divergence](err); ok {
-		l.node.Observer.Diverged(proof.Error())
+		l.node.Checker.Diverged(proof.Error())
 		return nil
 	}
 	return err

@@ -124,7 +124,7 @@ type Config struct {
 	// watchers and callers wake. They must not block or keep the batch. Features register here.
 	OnApplied []func(*machine.Pending)
 
-	Observer Observer // decides whether the member's state is right; nil trusts it
+	Checker Checker // decides whether the member's state is right; nil trusts it
 }
 
 // setDefaults replaces zero values by the defaults that Config documents.
@@ -138,7 +138,7 @@ func (c *Config) setDefaults() {
 	c.Transport = cmp.Or[Transport](c.Transport, nopTransport{})
 	c.Writers = cmp.Or(c.Writers, throttle.New())
 	c.Clock = cmp.Or(c.Clock, clock.System())
-	c.Observer = cmp.Or[Observer](c.Observer, nopObserver{})
+	c.Checker = cmp.Or[Checker](c.Checker, nopChecker{})
 }
 
 // Node runs one member. All exported methods, also those of its parts, may be called from any goroutine.
@@ -248,7 +248,7 @@ func New(c Config) *Node {
 	n.Space.small.ranOut.Store(c.NoSpaceFile.Exists)
 	n.Space.small.kept = c.NoSpaceFile.Exists
 	n.Space.noteAlarms()
-	n.Observer.Begin(n)
+	n.Checker.Begin(n)
 	metric.Collect(c.Registerer, func(r metric.Report) { report(n, r) })
 	return n
 }
@@ -284,7 +284,7 @@ func (n *Node) Run(ctx context.Context) error {
 		"counter":     func() { runCounter(n) },
 		"lookahead":   n.lookahead.run,
 		"preparer":    n.writer.runPreparer,
-		"observer":    func() { n.Observer.Run(running) },
+		"checker":     func() { n.Checker.Run(running) },
 		"monitor":     n.monitor.run,
 		"successor":   func() { n.monitor.askSuccessors(running) },
 		"stores":      n.stores.run,
@@ -298,7 +298,7 @@ func (n *Node) Run(ctx context.Context) error {
 	case <-ctx.Done():
 		transferBeforeStop(n)
 	case <-n.failed:
-		n.Observer.Failed(n.cause)
+		n.Checker.Failed(n.cause)
 		n.Peers.recordDataLost(n.cause)
 	}
 	n.endLife(ErrStopped)
@@ -311,7 +311,7 @@ func (n *Node) Run(ctx context.Context) error {
 }
 
 // Recover turns a panic of a goroutine into a failure of the node. A stopped member is better than a wrong one, and the
-// log should say why it stopped. Every goroutine of the node and of its Observer defers it.
+// log should say why it stopped. Every goroutine of the node and of its Checker defers it.
 func (n *Node) Recover(name string) {
 	p := recover()
 	if p == nil {
@@ -335,7 +335,7 @@ func (n *Node) Fail(err error) {
 		return
 	}
 	n.once.Do(func() {
-		n.cause = n.Observer.Advise(err)
+		n.cause = n.Checker.Advise(err)
 		n.queue.close(ErrStopped)
 		close(n.failed)
 		n.endLife(ErrStopped)

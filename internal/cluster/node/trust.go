@@ -81,9 +81,9 @@ func (n *Node) CorruptNotify() <-chan struct{} {
 // would stop the member. It remains true until another store has replaced this one.
 func (n *Node) Damaged() bool { return n.applier.discarding.Load() }
 
-// An Observer decides about the member's trust level. The node notifies it of the events below.
+// A Checker decides about the member's trust level. The node notifies it of the events below.
 // Only Run and Hash may block.
-type Observer interface {
+type Checker interface {
 	// Begin is called by New, when the node is complete but does not run yet.
 	Begin(n *Node)
 	// Run is one of the node's goroutines. ctx ends when the node stops or has failed.
@@ -106,17 +106,17 @@ type Observer interface {
 	Failed(failure error)
 }
 
-// nopObserver is the Observer of a node whose state is always trusted.
-type nopObserver struct{}
+// nopChecker is the Checker of a node whose state is always trusted.
+type nopChecker struct{}
 
-func (nopObserver) Begin(*Node)              {}
-func (nopObserver) Run(context.Context)      {}
-func (nopObserver) Alarms([]machine.Alarm)   {}
-func (nopObserver) Applied(*machine.Pending) {}
-func (nopObserver) Adopted()                 {}
-func (nopObserver) Diverged(string)          {}
-func (nopObserver) Report(transport.Message) {}
-func (nopObserver) Advise(err error) error   { return err }
-func (nopObserver) Failed(error)             {}
+func (nopChecker) Begin(*Node)              {}
+func (nopChecker) Run(context.Context)      {}
+func (nopChecker) Alarms([]machine.Alarm)   {}
+func (nopChecker) Applied(*machine.Pending) {}
+func (nopChecker) Adopted()                 {}
+func (nopChecker) Diverged(string)          {}
+func (nopChecker) Report(transport.Message) {}
+func (nopChecker) Advise(err error) error   { return err }
+func (nopChecker) Failed(error)             {}
 
-func (nopObserver) Hash(context.Context, []byte) ([]byte, error) { return nil, ErrCorrupt }
+func (nopChecker) Hash(context.Context, []byte) ([]byte, error) { return nil, ErrCorrupt }

@@ -40,7 +40,7 @@ func (m *Member) noteDeletionBytes(*machine.Pending) {
 	m.deletionBytes.Store(m.node.Replica.Machine().DeletionBytes())
 }
 
-// adviser is the node's Observer. It adds the advice for a full disk to that of the guard.
+// adviser is the node's Checker. It adds the advice for a full disk to that of the guard.
 type adviser struct {
 	*integrity.Guard
 	member *Member

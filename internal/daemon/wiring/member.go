@@ -310,7 +310,7 @@ func (m *Member) open() error {
 		SnapshotTables:  m.o.Sizes.SnapshotTables,
 		Sweeping:        m.o.Sweeping,
 		Stores:          stores,
-		Observer:        adviser{m.guard, m},
+		Checker:         adviser{m.guard, m},
 		OnApplied:       append(onApplied, m.o.OnApplied...),
 		Events:          m.o.Events,
 		BeforeApply:     m.o.BeforeApply,
