@@ -116,7 +116,7 @@ type Member struct {
 	follower  *follow.Follower
 	tracing   *tracing             // nil if tracing is disabled
 	transport *transport.Transport // to the other members
-	core      *wiring.Member       // everything below the server
+	core      *wiring.Core         // everything below the server
 	node      *node.Node           // the node of core
 	server    *server.Server
 	services  own.Services

@@ -29,7 +29,7 @@ func TestAdviseAboutTheSystem(t *testing.T) {
 		syscall.EACCES: "user", syscall.EMFILE: "limit",
 	} {
 		err := withAdvice(fmt.Errorf("open the store d/store-1: %w", &os.PathError{Op: "open", Path: "d/store-1/LOCK", Err: errno}))
-		err = new(Member).explainFullDisk(err) // as Open does
+		err = new(Core).explainFullDisk(err) // as Open does
 		if !errors.Is(err, errno) || strings.Contains(err.Error(), "replace") || strings.Contains(err.Error(), "backup") || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v: the advice is: %v", errno, err)
 		}

@@ -13,7 +13,7 @@ import (
 // The archive is a continuous backup in an object store. The spool keeps changes on disk until they are there.
 
 // History returns the reader of the cluster's archive for queries about old revisions, or nil without --archive.
-func (m *Member) History() *history.Archive {
+func (m *Core) History() *history.Archive {
 	if m.archiver == nil {
 		return nil
 	}
@@ -21,7 +21,7 @@ func (m *Member) History() *history.Archive {
 }
 
 // ArchiveEncryption reads which keys open the timelines of the archive. The answer is empty without --archive.
-func (m *Member) ArchiveEncryption(ctx context.Context) (*holdfastpb.ArchiveKeysResponse, error) {
+func (m *Core) ArchiveEncryption(ctx context.Context) (*holdfastpb.ArchiveKeysResponse, error) {
 	if m.archiver == nil {
 		return &holdfastpb.ArchiveKeysResponse{}, nil
 	}
@@ -31,7 +31,7 @@ func (m *Member) ArchiveEncryption(ctx context.Context) (*holdfastpb.ArchiveKeys
 // newArchiver returns the archiver, which writes a continuous backup to
 // --archive while this member leads. The spool keeps changes on the local disk
 // until they are there.
-func (m *Member) newArchiver(metrics *archiver.Metrics) (*archiver.Archiver, error) {
+func (m *Core) newArchiver(metrics *archiver.Metrics) (*archiver.Archiver, error) {
 	c := m.config
 	place, err := m.openArchive()
 	if err != nil {
@@ -53,7 +53,7 @@ func (m *Member) newArchiver(metrics *archiver.Metrics) (*archiver.Archiver, err
 }
 
 // openArchive opens the location of --archive.
-func (m *Member) openArchive() (objstore.Store, error) {
+func (m *Core) openArchive() (objstore.Store, error) {
 	if m.o.ObjectStore != nil {
 		return m.o.ObjectStore(m.config.Archive), nil
 	}

@@ -40,7 +40,7 @@ type Bootstrap struct {
 // bootstrap creates a member in the empty data directory: one of a new cluster,
 // or one that joins an existing cluster. Options.Bootstrap decides which, or
 // else the configuration does.
-func (m *Member) bootstrap() (b Bootstrap, err error) {
+func (m *Core) bootstrap() (b Bootstrap, err error) {
 	m.warnOfNeighbours()
 	c := m.config
 	if m.o.Bootstrap != nil {
@@ -65,7 +65,7 @@ func (m *Member) bootstrap() (b Bootstrap, err error) {
 // initNewCluster creates a member of a new cluster. The store holds the first members and raft's configuration at
 // position (1, 1), and the log begins after that. All members with the same list create the same records, whatever
 // their other settings are. Names and client URLs are not part of them: each member publishes its own when it runs.
-func (m *Member) initNewCluster(b Bootstrap) error {
+func (m *Core) initNewCluster(b Bootstrap) error {
 	members := make([]member.Member, 0, len(b.Members))
 	for _, i := range b.Members {
 		members = append(members, member.Member{PeerURLs: config.URLStrings(i.PeerURLs)})
@@ -99,7 +99,7 @@ func (m *Member) initNewCluster(b Bootstrap) error {
 }
 
 // join creates a member of an existing cluster. Its store and log are empty, and the other members send it everything.
-func (m *Member) join(b Bootstrap) error {
+func (m *Core) join(b Bootstrap) error {
 	id := ident.Identity{Cluster: b.Join.Cluster, Member: b.Join.Member, Incarnation: randomNumber()}
 	fill := func(storeDir string) (ident.Position, error) {
 		if b.Join.Lineage.Last() != 0 {
@@ -112,7 +112,7 @@ func (m *Member) join(b Bootstrap) error {
 	return m.initDir(id, fill, "initialized a member that joins an existing cluster")
 }
 
-func (m *Member) createStore(storeDir string, id ident.Identity, genesis func(set func(key, value []byte))) error {
+func (m *Core) createStore(storeDir string, id ident.Identity, genesis func(set func(key, value []byte))) error {
 	return store.Create(m.dir.Encrypting(m.o.FS), storeDir, id, func(set func(key, value []byte)) error {
 		genesis(set)
 		return nil
@@ -120,7 +120,7 @@ func (m *Member) createStore(storeDir string, id ident.Identity, genesis func(se
 }
 
 // initDir creates the store with fill, and the log, which begins at the position that fill returns.
-func (m *Member) initDir(id ident.Identity, fill func(storeDir string) (ident.Position, error), message string) error {
+func (m *Core) initDir(id ident.Identity, fill func(storeDir string) (ident.Position, error), message string) error {
 	c, fs := m.config, m.o.FS
 	err := m.dir.Init(id, c.Name, func(logDir, storeDir string) error {
 		begin, err := fill(storeDir)
@@ -143,7 +143,7 @@ func (m *Member) initDir(id ident.Identity, fill func(storeDir string) (ident.Po
 // forceNewCluster makes the member a cluster of its own if --force-new-cluster is set. It does so only
 // once. If the flag were applied at each start, it would remove members that have joined since,
 // with the writes that only they have acknowledged.
-func (m *Member) forceNewCluster() error {
+func (m *Core) forceNewCluster() error {
 	forced, err := m.dir.Forced()
 	switch {
 	case err != nil:
@@ -187,7 +187,7 @@ func (m *Member) forceNewCluster() error {
 }
 
 // isolate removes all other members, and returns them. then is as for replica.Isolate.
-func (m *Member) isolate(then ...[]byte) (removed []ident.MemberID, err error) {
+func (m *Core) isolate(then ...[]byte) (removed []ident.MemberID, err error) {
 	// The cluster that this member was part of may still run, as in a drill with a copy of its disk. So this one must
 	// not continue that cluster's timeline in the archive.
 	if err := archiver.AbandonTimeline(m.db); err != nil {

@@ -11,7 +11,7 @@ import (
 
 // fitDisk chooses how much disk space stays free and how large the member's files are, from the
 // size of the disk. It runs at each start, so after the disk has grown, new files are larger.
-func (m *Member) fitDisk() {
+func (m *Core) fitDisk() {
 	var total uint64
 	if usage, err := m.o.FS.GetDiskUsage(m.dir.Path()); err == nil {
 		total = usage.TotalBytes
@@ -27,13 +27,13 @@ func (m *Member) fitDisk() {
 }
 
 // DiskBytes returns the size of the data directory's disk at the start, or 0 if it is unknown.
-func (m *Member) DiskBytes() uint64 { return m.diskBytes }
+func (m *Core) DiskBytes() uint64 { return m.diskBytes }
 
 // mergePause is how long the store waits after it has given up a merge for lack of disk space.
 const mergePause = time.Second
 
 // postponeMerge delays the retry of a compaction that did not fit on the disk. It warns at most once a minute.
-func (m *Member) postponeMerge(missing uint64, closing <-chan struct{}) {
+func (m *Core) postponeMerge(missing uint64, closing <-chan struct{}) {
 	if now, last := time.Now().Unix(), m.postponed.Load(); now-last >= 60 && m.postponed.CompareAndSwap(last, now) {
 		m.o.Logger.Warn("a merge of the store's tables needs more disk space and will be retried later: "+
 			"free that space, delete and compact keys, or enlarge the disk", zap.Uint64("missing-bytes", missing))

@@ -20,7 +20,7 @@ func isFullDisk(err error) bool {
 
 // explainFullDisk adds to the error of a full disk how much room the member needs. It returns other errors unchanged.
 // It uses neither the store nor a lock, because it is called when the store has failed.
-func (m *Member) explainFullDisk(err error) error {
+func (m *Core) explainFullDisk(err error) error {
 	if !isFullDisk(err) {
 		return err
 	}
@@ -33,17 +33,17 @@ func (m *Member) explainFullDisk(err error) error {
 
 // roomToRun returns the free disk space with which the member starts and applies its log, which may delete all keys.
 // It is too low for keys that an older release has written and this one has not counted yet.
-func (m *Member) roomToRun() uint64 { return m.minFree + uint64(m.deletionBytes.Load()) }
+func (m *Core) roomToRun() uint64 { return m.minFree + uint64(m.deletionBytes.Load()) }
 
 // noteDeletionBytes follows each batch. A command that fails is taken back, so only complete ones count.
-func (m *Member) noteDeletionBytes(*machine.Pending) {
+func (m *Core) noteDeletionBytes(*machine.Pending) {
 	m.deletionBytes.Store(m.node.Replica.Machine().DeletionBytes())
 }
 
 // adviser is the node's Checker. It adds the advice for a full disk to that of the guard.
 type adviser struct {
 	*integrity.Guard
-	member *Member
+	member *Core
 }
 
 // Advise implements node.Observer.

@@ -142,8 +142,8 @@ type Sizes struct {
 	ArchiveFanIn    int           // how many of them are merged into one
 }
 
-// Member is an open member.
-type Member struct {
+// Core is an open member below the API. daemon.Member adds the ports and the server.
+type Core struct {
 	config  *config.Config
 	o       Options
 	dir     *datadir.Dir
@@ -191,30 +191,30 @@ type Member struct {
 }
 
 // Dir returns the member's data directory, which is open and locked.
-func (m *Member) Dir() *datadir.Dir { return m.dir }
+func (m *Core) Dir() *datadir.Dir { return m.dir }
 
 // Files returns the file system for further files in the data directory. It encrypts if the directory is encrypted.
-func (m *Member) Files() vfs.FS { return m.dir.Encrypting(m.o.FS) }
+func (m *Core) Files() vfs.FS { return m.dir.Encrypting(m.o.FS) }
 
 // WriteBack returns the owner of the member's background writes.
-func (m *Member) WriteBack() *writeback.Queue { return m.debt.queue }
+func (m *Core) WriteBack() *writeback.Queue { return m.debt.queue }
 
 // Node returns the member's node.
-func (m *Member) Node() *node.Node { return m.node }
+func (m *Core) Node() *node.Node { return m.node }
 
 // Times returns the times of the revisions that this member has applied since its start.
-func (m *Member) Times() *revtime.Index { return &m.times }
+func (m *Core) Times() *revtime.Index { return &m.times }
 
 // Audit returns the auditor, which records callers and writes the audit file. Call it after StartTasks.
-func (m *Member) Audit() *auditor.Auditor { return m.audit }
+func (m *Core) Audit() *auditor.Auditor { return m.audit }
 
 // Guard returns the integrity guard, which detects a diverged or damaged store.
-func (m *Member) Guard() *integrity.Guard { return m.guard }
+func (m *Core) Guard() *integrity.Guard { return m.guard }
 
 // Open opens the parts of the member from the bottom up. If the directory is empty, it creates the
 // member first. c must not change after the call.
-func Open(c *config.Config, o Options) (*Member, error) {
-	m := newMember(c, o)
+func Open(c *config.Config, o Options) (*Core, error) {
+	m := newCore(c, o)
 	if err := m.open(); err != nil {
 		m.Close(false)
 		return nil, m.explainFullDisk(err)
@@ -222,9 +222,12 @@ func Open(c *config.Config, o Options) (*Member, error) {
 	return m, nil
 }
 
-func newMember(c *config.Config, o Options) *Member {
+func newCore(c *config.Config, o Options) *Core {
 	o.LatestVersion = cmp.Or(o.LatestVersion, machine.Latest())
-	m := &Member{config: c, o: o, debt: compactionDebt{writers: throttle.New()}, nodeDone: make(chan struct{}), published: make(chan struct{})}
+	m := &Core{
+		config: c, o: o, debt: compactionDebt{writers: throttle.New()},
+		nodeDone: make(chan struct{}), published: make(chan struct{}),
+	}
 	m.budgets = mvcc.NewBudgets(c.AnswerBudgetBytes)
 	m.debt.queue = writeback.New(m.debt.writers)
 	m.keepFiles()
@@ -233,7 +236,7 @@ func newMember(c *config.Config, o Options) *Member {
 
 // open opens the data directory, store, log, state machine and replica, in this
 // order, and creates the transport, the node and its helpers on them.
-func (m *Member) open() error {
+func (m *Core) open() error {
 	c, fs := m.config, m.o.FS
 	err := m.openDir()
 	if err != nil {
@@ -340,7 +343,7 @@ func (m *Member) open() error {
 
 // openData opens the store, the log and the state machine, and checks that the
 // log continues the store.
-func (m *Member) openData() (err error) {
+func (m *Core) openData() (err error) {
 	c, fs, dir := m.config, m.o.FS, m.dir
 	warn := func(format string, args ...any) { m.o.Logger.Warn(fmt.Sprintf(format, args...)) }
 	if m.marks, err = dir.Marks(); err != nil {
@@ -392,7 +395,7 @@ func (m *Member) openData() (err error) {
 }
 
 // openDir opens and locks the data directory.
-func (m *Member) openDir() error {
+func (m *Core) openDir() error {
 	c, fs := m.config, m.o.FS
 	dir, err := datadir.Open(fs, c.DataDir, datadir.Options{
 		StrictPermissions: c.StrictPermissions, Nested: c.AsEtcd(), WALDir: c.WALDir, NoSync: c.UnsafeNoFsync,
@@ -413,7 +416,7 @@ func (m *Member) openDir() error {
 
 // openStore opens the Pebble store at path, with encryption and with throttled
 // background work. A damaged store is not compacted.
-func (m *Member) openStore(path string) (*store.DB, error) {
+func (m *Core) openStore(path string) (*store.DB, error) {
 	if err := m.keep(path); err != nil {
 		return nil, err
 	}
@@ -437,7 +440,7 @@ func (m *Member) openStore(path string) (*store.DB, error) {
 
 // openMachine opens the MVCC store and the replicated state machine on db, with
 // the configured caches.
-func (m *Member) openMachine(db *store.DB, o machine.Options) (*machine.Machine, error) {
+func (m *Core) openMachine(db *store.DB, o machine.Options) (*machine.Machine, error) {
 	c := m.config
 	kv, err := mvcc.Open(db, mvcc.Options{
 		RowCacheBytes: orOff(c.CacheBytes), Budgets: m.budgets, StepChanges: int(c.CompactionBatchLimit),
@@ -454,7 +457,7 @@ func (m *Member) openMachine(db *store.DB, o machine.Options) (*machine.Machine,
 // undoing returns the callback for the start while it rolls back a large
 // command that a stop has interrupted. That may take many seconds, so the
 // callback logs it once and lets the start be canceled.
-func (m *Member) undoing() func() error {
+func (m *Core) undoing() func() error {
 	announce := sync.OnceFunc(func() {
 		m.o.Logger.Info("the member stopped in the middle of a large command; its changes are taken back, and it is then applied again")
 	})
@@ -468,7 +471,7 @@ func (m *Member) undoing() func() error {
 }
 
 // openStoreAndMachine opens a store that was built from a snapshot, and its machine.
-func (m *Member) openStoreAndMachine(path string) (*machine.Machine, error) {
+func (m *Core) openStoreAndMachine(path string) (*machine.Machine, error) {
 	db, err := m.openStore(path)
 	if err != nil {
 		return nil, err
@@ -482,7 +485,7 @@ func (m *Member) openStoreAndMachine(path string) (*machine.Machine, error) {
 
 // Start runs the node. It returns when the node is ready (see node.Ready) or has failed, or ctx has ended. If the node
 // fails by itself, failed is called once from another goroutine, possibly before Start returns.
-func (m *Member) Start(ctx context.Context, failed func(error)) error {
+func (m *Core) Start(ctx context.Context, failed func(error)) error {
 	var once sync.Once
 	report := func(err error) { once.Do(func() { failed(err) }) }
 	running, cancel := context.WithCancel(context.Background())
@@ -518,7 +521,7 @@ func (m *Member) Start(ctx context.Context, failed func(error)) error {
 const initialCheckTime = time.Minute
 
 // initialCheck compares this member's keys with the others' before it serves clients, if the configuration asks for it.
-func (m *Member) initialCheck(ctx context.Context) error {
+func (m *Core) initialCheck(ctx context.Context) error {
 	if !m.config.Enabled(config.InitialCorruptCheck) {
 		return nil
 	}
@@ -530,7 +533,7 @@ func (m *Member) initialCheck(ctx context.Context) error {
 	return nil
 }
 
-func (m *Member) auditConfig() auditor.Config {
+func (m *Core) auditConfig() auditor.Config {
 	c, how := m.config, m.config.AuditRotation()
 	return auditor.Config{Node: m.node, Versions: m.versions, Logger: m.o.Logger.Named("audit"), Clock: m.o.Clock, File: c.AuditLog, Required: c.AuditRequired,
 		SkipUsers: c.AuditSkipUser, SkipPrefixes: c.AuditSkipPrefix, Options: auditlog.Options{MaxBytes: int64(how.MaxSize) << 20,
@@ -538,11 +541,11 @@ func (m *Member) auditConfig() auditor.Config {
 }
 
 // Versions returns the tracker of the machine versions of the cluster and its members.
-func (m *Member) Versions() *leadertask.Versions { return m.versions }
+func (m *Core) Versions() *leadertask.Versions { return m.versions }
 
 // StartTasks starts the leader's periodic tasks and publishes the member's name and client URLs. Call
 // it after Start. Stop ends it.
-func (m *Member) StartTasks() {
+func (m *Core) StartTasks() {
 	ctx, cancel := context.WithCancel(context.Background())
 	m.stopTasks = cancel
 	c, n, t := m.config, m.node, m.Tasks()
@@ -587,13 +590,13 @@ func (m *Member) StartTasks() {
 }
 
 // Tasks returns what the leader's tasks work with.
-func (m *Member) Tasks() leadertask.Tasks {
+func (m *Core) Tasks() leadertask.Tasks {
 	return leadertask.Tasks{Node: m.node, Logger: m.o.Logger.Named("leader-task"), Clock: m.node.Clock}
 }
 
 // Stop ends what StartTasks and Start have begun, in that order, and waits for their goroutines. After
 // a failure of Pebble these may never end, so the caller should limit its wait.
-func (m *Member) Stop() {
+func (m *Core) Stop() {
 	if m.stopTasks != nil {
 		m.stopTasks()
 		m.tasks.Wait()
@@ -638,7 +641,7 @@ func orOff[T int | int64](n T) T {
 // storeFailed handles failures that Pebble reports by itself, such as a broken table found in a compaction. Pebble may
 // hold its locks during the call, so storeFailed must not wait for any of them. That is safe: node.Fail closes channels
 // and takes the lock of the node's queue, and no goroutine holds that lock while it calls Pebble.
-func (m *Member) storeFailed(err error) {
+func (m *Core) storeFailed(err error) {
 	err = fmt.Errorf("the store: %w", err)
 	m.mu.Lock()
 	fail := m.mu.failNode
@@ -663,7 +666,7 @@ func randomNumber() uint64 {
 // Close closes the machine, the log, the store and the directory. Call it after Stop, and after all calls of clients were
 // ended. It waits for those that still read the store. clean means that the member has not failed. Then the store is
 // flushed, and errors are logged.
-func (m *Member) Close(clean bool) {
+func (m *Core) Close(clean bool) {
 	m.closeData(m.files.Check() != nil || clean) // without the log, only a flush saves the last writes
 	m.files.Forget("")
 	if m.dir != nil {
@@ -674,7 +677,7 @@ func (m *Member) Close(clean bool) {
 }
 
 // closeData closes what openData has opened.
-func (m *Member) closeData(clean bool) {
+func (m *Core) closeData(clean bool) {
 	if m.node != nil {
 		// A snapshot may have replaced the ones that were opened at the start.
 		m.state, m.db = m.node.Replica.Machine(), m.node.Replica.Machine().DB()

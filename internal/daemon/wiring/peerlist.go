@@ -75,12 +75,12 @@ func CheckNoArchive(ctx context.Context, c *config.Config, fs vfs.FS) error {
 }
 
 // Keeper returns what admits and removes members by the list, or nil without a list.
-func (m *Member) Keeper() *peerlist.Keeper { return m.keeper }
+func (m *Core) Keeper() *peerlist.Keeper { return m.keeper }
 
 // AwaitFirstContact waits until a new member with --peers has caught up with its cluster for the first time,
 // which its published name shows. Before that its store may be empty although the cluster has data, so it
 // must not answer even serializable reads. Call it after StartTasks.
-func (m *Member) AwaitFirstContact(ctx context.Context) error {
+func (m *Core) AwaitFirstContact(ctx context.Context) error {
 	published := func(one member.Member) bool { return one.ID == m.node.MemberID() && one.Name != "" }
 	if m.keeper == nil || slices.ContainsFunc(m.node.Replica.Machine().Members(), published) {
 		return nil

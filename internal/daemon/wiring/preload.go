@@ -63,7 +63,7 @@ func preloadOrder(fs vfs.FS, dir string) (ordered []string) {
 
 // startPreload begins to read the store in the background, if it is on a real disk. Call it before the node runs,
 // which may replace the store.
-func (m *Member) startPreload(ctx context.Context) {
+func (m *Core) startPreload(ctx context.Context) {
 	if !directory.OnDisk(m.o.FS) {
 		return
 	}
@@ -77,7 +77,7 @@ func (m *Member) startPreload(ctx context.Context) {
 
 // awaitReplay returns when the member has applied its log up to committed, or serves without that. After a crash,
 // clients wait for that replay, so it gets the whole disk. The wait for a leader that follows leaves the disk idle.
-func (m *Member) awaitReplay(ctx context.Context, committed ident.Index) {
+func (m *Core) awaitReplay(ctx context.Context, committed ident.Index) {
 	for m.node.Status().Applied < committed {
 		select {
 		case <-ctx.Done():

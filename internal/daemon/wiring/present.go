@@ -19,7 +19,7 @@ const presentInterval = time.Second
 
 // keepFiles sets m.files, and puts it on top of a real disk. A test with a simulated disk may bring its own.
 // Every file of the member lies on the result, so this is also where errors get the names of their files.
-func (m *Member) keepFiles() {
+func (m *Core) keepFiles() {
 	if own, ok := m.o.FS.(*keepfs.FS); ok {
 		m.files = own
 		return
@@ -34,7 +34,7 @@ func (m *Member) keepFiles() {
 }
 
 // keep protects dir from other programs: the member stays in it if it is moved, and writes deleted files back.
-func (m *Member) keep(dir string) error {
+func (m *Core) keep(dir string) error {
 	if err := directory.Pin(m.o.FS, dir); err != nil {
 		return err
 	}
@@ -46,7 +46,7 @@ func (m *Member) keep(dir string) error {
 
 // checkFiles writes deleted files back until ctx ends, and stops the member if its directory is moved. It begins with
 // the node, because a start lasts as long as the member needs to catch up.
-func (m *Member) checkFiles(ctx context.Context) {
+func (m *Core) checkFiles(ctx context.Context) {
 	clock.Every(ctx, m.node.Clock, presentInterval, func() {
 		if err := m.files.Check(); err != nil {
 			m.node.Fail(err)
@@ -55,7 +55,7 @@ func (m *Member) checkFiles(ctx context.Context) {
 }
 
 // warnOfNeighbours names the directories with data near an empty one. A changed --name changes the default of --data-dir.
-func (m *Member) warnOfNeighbours() {
+func (m *Core) warnOfNeighbours() {
 	var others []string
 	for _, one := range m.config.InitialCluster {
 		if one.Name != m.config.Name {

@@ -21,11 +21,11 @@ const publishRetryInterval = 200 * time.Millisecond
 
 // Published returns a channel that is closed when the cluster knows the member's name and client
 // URLs. Without a majority that may never happen.
-func (m *Member) Published() <-chan struct{} { return m.published }
+func (m *Core) Published() <-chan struct{} { return m.published }
 
 // publish records the member's name and client URLs in the cluster, as configured for this start. It tries until it
 // succeeds or ctx ends. If the cluster has the same values already, nothing is proposed.
-func (m *Member) publish(ctx context.Context) {
+func (m *Core) publish(ctx context.Context) {
 	me := command.MemberPublish{ID: m.dir.Identity().Member, Name: m.config.Name, ClientURLs: config.URLStrings(m.config.AdvertiseClientURLs)}
 	lastError := ""
 	for {
@@ -45,7 +45,7 @@ func (m *Member) publish(ctx context.Context) {
 }
 
 // publishOnce proposes this member's name and client URLs, unless the list of members has them already.
-func (m *Member) publishOnce(ctx context.Context, me command.MemberPublish) error {
+func (m *Core) publishOnce(ctx context.Context, me command.MemberPublish) error {
 	members, err := m.node.Members(ctx, true)
 	if err != nil {
 		return err

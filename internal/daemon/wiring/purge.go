@@ -12,7 +12,7 @@ import (
 
 // Purge has the node remove deleted values from this member's files. holders describes each place known to this member
 // that may still contain some, such as the history or the archive (the continuous backup).
-func (m *Member) Purge(ctx context.Context) (purged node.Purged, holders []string, err error) {
+func (m *Core) Purge(ctx context.Context) (purged node.Purged, holders []string, err error) {
 	if purged, err = m.node.Purger.Purge(ctx); err != nil {
 		return purged, nil, err
 	}
@@ -46,7 +46,7 @@ func (m *Member) Purge(ctx context.Context) (purged node.Purged, holders []strin
 }
 
 // hasFiles reports whether path is a file, or a directory with a file somewhere below it.
-func (m *Member) hasFiles(path string) bool {
+func (m *Core) hasFiles(path string) bool {
 	info, err := m.o.FS.Stat(path)
 	if err != nil || !info.IsDir() {
 		return !errors.Is(err, fs.ErrNotExist)

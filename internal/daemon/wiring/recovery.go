@@ -24,14 +24,14 @@ import (
 // rest. No client is served before the last step, so a repetition never meets a later write.
 
 // recoveryWaits reports whether there is a plan whose first step has not been taken.
-func (m *Member) recoveryWaits() bool {
+func (m *Core) recoveryWaits() bool {
 	return m.marks.Recovery.ID != 0 && m.marks.Recovery.ID != m.marks.Lineage.Last()
 }
 
 // checkRecoveryPlan refuses a start that cannot complete the plan as the operator has confirmed it.
 // It runs before the survey, so a member that cannot recover never keeps another one from doing so.
 // openErr is the result of openData.
-func (m *Member) checkRecoveryPlan(openErr error) error {
+func (m *Core) checkRecoveryPlan(openErr error) error {
 	err := openErr
 	if err == nil {
 		err = m.recheckStore()
@@ -59,7 +59,7 @@ func (m *Member) checkRecoveryPlan(openErr error) error {
 const lostArchiveTimeout = 2 * time.Second
 
 // recheckArchive cancels the plan if the archive may have revisions whose loss the operator has not accepted.
-func (m *Member) recheckArchive() error {
+func (m *Core) recheckArchive() error {
 	if m.config.Archive == "" {
 		return nil
 	}
@@ -76,14 +76,14 @@ func (m *Member) recheckArchive() error {
 }
 
 // cancelRecovery removes the plan, and returns the error that ends the start.
-func (m *Member) cancelRecovery(why string) error {
+func (m *Core) cancelRecovery(why string) error {
 	canceled := fmt.Errorf("the planned recovery is canceled, and nothing was changed, because %s "+
 		"The next start is an ordinary one", why)
 	return errors.Join(canceled, m.dir.EndRecoveryPlan())
 }
 
 // completeRecovery carries out the plan, if there is one. The survey has found no obstacle.
-func (m *Member) completeRecovery() error {
+func (m *Core) completeRecovery() error {
 	plan := m.marks.Recovery
 	if plan.ID == 0 {
 		return nil
@@ -137,7 +137,7 @@ func (m *Member) completeRecovery() error {
 }
 
 // ownEntry returns the data of an entry with one command of this member. It has no cluster time, so that stays.
-func (m *Member) ownEntry(kind command.Kind, payload []byte) []byte {
+func (m *Core) ownEntry(kind command.Kind, payload []byte) []byte {
 	c := command.Command{Kind: kind, AuthRevision: command.ByMember, Payload: payload,
 		Origin: command.Origin{Member: m.dir.Identity().Member}}
 	wall := cmp.Or(m.o.Clock, clock.System()).Wall()

@@ -15,17 +15,17 @@ import (
 )
 
 // Restored reports whether a restore or an import has made the data directory.
-func (m *Member) Restored() bool { return m.marks.Restored }
+func (m *Core) Restored() bool { return m.marks.Restored }
 
 // beginsWithData reports whether the cluster has revisions although none of its members has ever run. A member that has
 // just joined has not run either, but its store has the names of the others.
-func (m *Member) beginsWithData() bool {
+func (m *Core) beginsWithData() bool {
 	named := func(one member.Member) bool { return one.Name != "" }
 	return m.state.KV().Revision() > 1 && !m.hasRun() && !slices.ContainsFunc(m.state.Members(), named)
 }
 
 // reportRestore records the start of a cluster that begins with data.
-func (m *Member) reportRestore() {
+func (m *Core) reportRestore() {
 	if !m.beginsWithData() {
 		return
 	}
@@ -36,7 +36,7 @@ func (m *Member) reportRestore() {
 
 // markEarlierRestore marks a directory that a release up to 0.5.0 has restored. Before its first run the store shows
 // that, and afterwards the event of reportRestore. The copy of --follow looks the same, but it began empty.
-func (m *Member) markEarlierRestore() {
+func (m *Core) markEarlierRestore() {
 	// A recovery has an event of the same kind.
 	if m.marks.Restored || m.marks.Lineage.Last() != 0 || m.state.Following().State != machine.Alone {
 		return
@@ -50,7 +50,7 @@ func (m *Member) markEarlierRestore() {
 	}
 }
 
-func (m *Member) recordHasRestore() bool {
+func (m *Core) recordHasRestore() bool {
 	past := record.Open(m.config.Name, m.Files(), m.dir.RecordDir())
 	isRestore := func(e *holdfastpb.RecordedEvent) bool { return event.Kind(e.Kind) == event.Restored }
 	return slices.ContainsFunc(past.Events(context.Background(), &holdfastpb.EventsRequest{}).Events, isRestore)

@@ -22,7 +22,7 @@ import (
 // openMember opens the store, the log and the state machine, if the other members' answers allow this one to
 // run. It creates a new member if the directory is empty, or if the cluster has removed the old one and
 // admits it anew.
-func (m *Member) openMember() error {
+func (m *Core) openMember() error {
 	var b Bootstrap
 	var err error
 	fresh := m.dir.Fresh()
@@ -73,7 +73,7 @@ func (m *Member) openMember() error {
 // resume asks Options.Resume whether the member in the data directory may run,
 // and passes it the members that the directory knows. m.state is nil if the
 // store could not be opened.
-func (m *Member) resume() (b Bootstrap, err error) {
+func (m *Core) resume() (b Bootstrap, err error) {
 	var members []member.Member
 	if m.state != nil {
 		members = slices.Clone(m.state.Members())
@@ -96,7 +96,7 @@ func (m *Member) resume() (b Bootstrap, err error) {
 }
 
 // stored returns the store's record of this member. It is empty until a member that joins has got the cluster's data.
-func (m *Member) stored() member.Member {
+func (m *Core) stored() member.Member {
 	members := m.state.Members()
 	if i := slices.IndexFunc(members, func(one member.Member) bool { return one.ID == m.dir.Identity().Member }); i >= 0 {
 		return members[i]
@@ -105,12 +105,12 @@ func (m *Member) stored() member.Member {
 }
 
 // hasRun reports whether the member has ever had a leader. It has then published its name, which may be in the log alone.
-func (m *Member) hasRun() bool {
+func (m *Core) hasRun() bool {
 	return m.stored().Name != "" || m.log.LastIndex() > m.state.Applied().Index
 }
 
 // withLoggedURLs adds the members and peer URLs that are in the log but not in the store yet, as after a crash.
-func (m *Member) withLoggedURLs(members []member.Member) ([]member.Member, error) {
+func (m *Core) withLoggedURLs(members []member.Member) ([]member.Member, error) {
 	const batchBytes = 4 << 20
 	set := func(id ident.MemberID, urls []string) {
 		if len(urls) > 0 {
@@ -147,7 +147,7 @@ func (m *Member) withLoggedURLs(members []member.Member) ([]member.Member, error
 }
 
 // rejoin sets the files of a removed member aside, and opens the new member that the cluster has admitted.
-func (m *Member) rejoin(b Bootstrap) error {
+func (m *Core) rejoin(b Bootstrap) error {
 	m.closeData(false)
 	m.files.Forget("") // the operator may delete the old files, also those in --wal-dir
 	m.state, m.log, m.db = nil, nil, nil
@@ -177,7 +177,7 @@ func (m *Member) rejoin(b Bootstrap) error {
 // because clients such as Patroni take a lower term for stale. The term is the Unix time in milliseconds, cut
 // to whole seconds so that members agree. A late member takes the term of its running cluster (0 if none)
 // instead, so that it does not depose the leader.
-func (m *Member) raiseTerm(running uint64) error {
+func (m *Core) raiseTerm(running uint64) error {
 	term := uint64(max(0, cmp.Or(m.o.Clock, clock.System()).Wall().Unix())) * 1000
 	switch {
 	case m.config.ForceNewCluster && len(m.state.Members()) > 1, m.marks.Recovery.ID != 0:

@@ -20,12 +20,12 @@ import (
 )
 
 // Stopped is the data directory of a member that does not run, for "holdfast recover". It stays locked until Close.
-type Stopped struct{ m *Member }
+type Stopped struct{ m *Core }
 
 // OpenStopped opens the data directory of c. o needs FS, Logger and Keys. It creates no member.
 func OpenStopped(c *config.Config, o Options) (*Stopped, error) {
 	o.Sizes.SpillBytes, o.ManualCompactions = math.MaxInt, true // see replica.Preview
-	m := newMember(c, o)
+	m := newCore(c, o)
 	// Opening would create a missing directory, and a mistyped path must leave nothing behind.
 	_, err := o.FS.Stat(c.DataDir)
 	if err == nil {
@@ -97,7 +97,7 @@ func (s *Stopped) Examine(ctx context.Context, network survey.Network) (f takeov
 }
 
 // archivedRevision returns the highest revision in the archive of this cluster, or of one that was made from it.
-func (m *Member) archivedRevision(ctx context.Context, timeout time.Duration) (highest ident.Revision, err error) {
+func (m *Core) archivedRevision(ctx context.Context, timeout time.Duration) (highest ident.Revision, err error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	place, err := m.openArchive()

@@ -22,7 +22,7 @@ const recheckTime = 3 * time.Second
 
 // checkStore reads the files of the store until ctx ends. It begins with the one that was modified last. The store
 // never modifies a finished file, so those that another program has written to since the plan come first.
-func (m *Member) checkStore(ctx context.Context) error {
+func (m *Core) checkStore(ctx context.Context) error {
 	tables, err := m.db.Tables()
 	if err != nil {
 		return err
@@ -48,7 +48,7 @@ func (m *Member) checkStore(ctx context.Context) error {
 }
 
 // recheckStore is checkStore for the start that completes a plan.
-func (m *Member) recheckStore() error {
+func (m *Core) recheckStore() error {
 	ctx, cancel := context.WithTimeout(context.Background(), recheckTime)
 	defer cancel()
 	err := m.checkStore(ctx)
@@ -68,7 +68,7 @@ func isDamage(err error) bool {
 }
 
 // refuseDamagedSurvivor returns the error that ends a start with a plan and damaged data.
-func (m *Member) refuseDamagedSurvivor(damage error) error {
+func (m *Core) refuseDamagedSurvivor(damage error) error {
 	const instead = "Recover from another survivor, or restore the archive or a backup"
 	if m.recoveryWaits() {
 		return m.cancelRecovery(fmt.Sprintf("the data of this member is damaged (%v). %s.", damage, instead))

@@ -173,7 +173,7 @@ func (e *wireEnd) Hello(ident.MemberID) (h transport.Hello, ok bool) { return h,
 
 // testMember is a running member of a test.
 type testMember struct {
-	*Member
+	*Core
 	t       *testing.T
 	end     *wireEnd
 	cancel  context.CancelFunc
@@ -206,7 +206,7 @@ func settings(t testing.TB, i int) *config.Config {
 func (w *wire) begin(t *testing.T, i int, fs vfs.FS) (*testMember, error) {
 	r := &testMember{t: t}
 	var err error
-	r.Member, err = Open(settings(t, i), Options{
+	r.Core, err = Open(settings(t, i), Options{
 		FS: fs, Logger: zap.NewNop(), Registerer: prometheus.NewRegistry(),
 		Sizes: Sizes{SegmentBytes: 16 << 10, MemTableBytes: 256 << 10, FlushLogEntries: 20, KeepLogBytes: 1, SnapshotTables: 512 << 10},
 		Transport: func(id Identity) (node.Transport, error) {

@@ -36,7 +36,7 @@ import (
 // faults of its own, but its clients meet those of the network.
 type origin struct {
 	t      *testing.T
-	member *wiring.Member
+	member *wiring.Core
 	conn   grpc.ClientConnInterface
 	late   sync.WaitGroup // requests that arrive once more, and streams
 	ctx    context.Context
@@ -50,7 +50,7 @@ type origin struct {
 	over bool           // the other cluster has taken over, so none may follow
 	bad  int            // writes that were acknowledged nevertheless
 
-	followers []*wiring.Member // every life of a member that follows
+	followers []*wiring.Core // every life of a member that follows
 }
 
 // reached returns the last revision that the follower has for good. Its members apply only what is
@@ -228,7 +228,7 @@ func TestFollow(t *testing.T) {
 	if *logFlag {
 		log = zap.Must(zap.NewDevelopment())
 	}
-	o := Options{Logger: log, Attend: func(ctx context.Context, m *wiring.Member) {
+	o := Options{Logger: log, Attend: func(ctx context.Context, m *wiring.Core) {
 		f, err := follow.New(follow.Config{FS: vfs.NewMem(), Dir: "/follow", Logger: log, Metrics: prometheus.NewRegistry(), Source: sourceclient.Options{
 			Endpoints: []url.URL{{Scheme: "http", Host: "127.0.0.1:1"}}, Dial: func(url.URL) (grpc.ClientConnInterface, error) { return line{from}, nil }}})
 		if err != nil {

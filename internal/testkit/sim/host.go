@@ -96,7 +96,7 @@ type life struct {
 
 	mu struct {
 		sync.Mutex
-		member    *wiring.Member
+		member    *wiring.Core
 		conn      grpc.ClientConnInterface
 		failed    error // why the life has stopped by itself
 		receiving map[ident.MemberID]*receiving
@@ -123,7 +123,7 @@ func (l *life) timed(name string) bool {
 	return l.state.Load() < stopping && (!strings.Contains(name, "/store") || store.IsDataFile(name))
 }
 
-func (l *life) member() *wiring.Member {
+func (l *life) member() *wiring.Core {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.mu.member
@@ -339,7 +339,7 @@ func (l *life) run(c *config.Config) {
 }
 
 // ownServices returns server.Options.Extend for a member.
-func ownServices(m *wiring.Member) func(*server.Host) {
+func ownServices(m *wiring.Core) func(*server.Host) {
 	return func(h *server.Host) { own.Register(h, own.Options{Cluster: clusterapi.Options{Integrity: m.Guard()}}) }
 }
 

@@ -59,7 +59,7 @@ type Options struct {
 	// does. Archived may be nil.
 	Archived func(last ident.Revision) bool
 	// Attend does a duty on each member from when it serves until ctx ends. It may be nil.
-	Attend func(ctx context.Context, m *wiring.Member)
+	Attend func(ctx context.Context, m *wiring.Core)
 	// Sizes are the limits of log segments and tables. The zero value means small ones, so that
 	// files are often rotated, flushed and truncated.
 	Sizes wiring.Sizes
