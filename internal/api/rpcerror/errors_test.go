@@ -113,7 +113,6 @@ func TestEverySentinelIsInTheTable(t *testing.T) {
 		"node.ErrTimeoutLeaderTransfer": "MoveLeader has the words for it, which are not among the API's",
 		"node.ErrStarting":              "only other members get it",
 		"node.ErrRemoved":               "the member ends by itself",
-		"node.ErrRefetch":               "as above",
 		"command.ErrMemberChange":       "no request makes such a change",
 		"member.ErrNoMembers":           "a new cluster is described by flags, not by requests",
 		"member.ErrNoPeerURL":           "as above",

@@ -7,7 +7,9 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
+	"google.golang.org/protobuf/proto"
 
+	"holdfast/internal/cluster/nodeerror"
 	"holdfast/internal/lib/event"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/invariant"
@@ -35,96 +37,136 @@ type pauseRequest struct {
 	resume chan struct{} // closed by the function that park returns
 }
 
-// errStopping means that the node stops, so the current operation was given up.
-var errStopping = errors.New("the member is stopping")
-
 // park pauses the applier after it has finished its queue. The caller must call resume.
 func (a *applier) park() (resume func(), err error) {
 	p := pauseRequest{make(chan struct{}), make(chan struct{})}
 	select {
 	case a.pause <- p:
 	case <-a.node.stop:
-		return nil, errStopping
+		return nil, nodeerror.ErrStopping
 	}
 	select {
 	case <-p.parked:
 		return func() { close(p.resume) }, nil
 	case <-a.node.failed: // perhaps it was the applier that failed
-		return nil, errStopping
+		return nil, nodeerror.ErrStopping
 	}
+}
+
+// offerToRaft offers a complete snapshot to raft. raft does not accept it if it has come further in the meantime or
+// follows another leader. The store is then removed. But a snapshot that this member asked for is adopted anyway.
+func (l *loopState) offerToRaft(in *Incoming) error {
+	l.adopting = ident.Position{} // an earlier snapshot may have had the same position
+	m := in.Message
+	now := l.node.Replica.State()
+	if ident.Term(m.GetTerm()) < now.Term && now.Leader != l.node.Identity.Member && !in.Requested() {
+		// Another leader has been elected in the meantime, and raft would drop the snapshot because
+		// of its old term. But what was committed before is also in the new leader's log, so the
+		// snapshot is as good as one from that leader. Present it as such.
+		if now.Leader == 0 {
+			l.earlySnapshots = append(l.earlySnapshots, in)
+			return nil
+		}
+		m = proto.Clone(m).(*raftpb.Message)
+		m.Term, m.From = new(uint64(now.Term)), new(uint64(now.Leader))
+	}
+	if err := l.receiveRaft(m); err != nil {
+		return err
+	}
+	if err := l.dispatch(); err != nil {
+		return err
+	}
+	if l.adopting != in.At && l.node.Snapshots.Declined(in) {
+		l.node.writer.tasks.Put(func() error { return l.node.writer.adoptFetched(in) })
+	}
+	return nil
 }
 
 // adopt replaces the store by that of the snapshot that raft has accepted.
 func (w *writer) adopt(meta *raftpb.SnapshotMetadata) error {
-	in, err := w.node.Snapshots.claim(positionOf(meta))
+	in, err := w.node.Snapshots.Claim(PositionOf(meta))
 	if err != nil {
 		return err
 	}
 	return w.install(in, false)
 }
 
-// positionOf returns the position of a snapshot.
-func positionOf(meta *raftpb.SnapshotMetadata) ident.Position {
-	return ident.Position{Index: ident.Index(meta.GetIndex()), Term: ident.Term(meta.GetTerm())}
+// adoptFetched installs a snapshot that this member has requested to replace its untrusted state. raft did
+// not need it, so the log is kept, and must contain the snapshot's last entry. It runs on the log's writer,
+// so the log does not change meanwhile.
+func (w *writer) adoptFetched(in *Incoming) error {
+	n := w.node
+	if _, err := n.Snapshots.Claim(in.At); err != nil {
+		return err
+	}
+	if term, err := n.Replica.Log().Term(in.At.Index); err == nil && term == in.At.Term {
+		return w.install(in, true)
+	}
+	err := fmt.Errorf("the log does not continue the snapshot at entry %d of term %d; try again",
+		in.At.Index, in.At.Term)
+	n.Logger.Warn("the state of the leader cannot be installed", zap.Error(err))
+	in.Reject(err)
+	return nil
 }
 
 // install replaces the member's store by that of a received snapshot, while the applier is paused. The log is
 // reset to begin after the snapshot. With keepLog it stays instead, and the entries that were already applied
 // are replayed on the new store.
-func (w *writer) install(in *incomingSnapshot, keepLog bool) error {
+func (w *writer) install(in *Incoming, keepLog bool) error {
 	n := w.node
 	n.metrics.snapshotApplying.Inc()
 	defer n.metrics.snapshotApplying.Dec()
 	resume, err := n.applier.park()
 	if err != nil {
-		return errors.Join(err, closeStore(in.machine))
+		return errors.Join(err, CloseStore(in.Machine))
 	}
 	defer resume()
 	old := n.Stores.Dir.StoreName()
 	if err := w.switchStore(in, keepLog); err != nil {
-		return errors.Join(err, closeStore(in.machine))
+		return errors.Join(err, CloseStore(in.Machine))
 	}
-	invariant.Check(in.machine.Applied().Index >= in.at.Index, "a store has gone back to entry %d", in.machine.Applied().Index)
-	applied := in.machine.State()
-	w.replaceMachine(in.machine, old, false)
+	invariant.Check(in.Machine.Applied().Index >= in.At.Index,
+		"a store has gone back to entry %d", in.Machine.Applied().Index)
+	applied := in.Machine.State()
+	w.replaceMachine(in.Machine, old, false)
 	n.metrics.snapshotsAdopted.Inc()
 	n.Events.Report(event.Snapshot, "%v replaced its store by a snapshot from another member, at revision %d",
 		n.Identity.Member, applied.Revision)
 	n.Logger.Info("installed a snapshot", zap.Uint64("index", uint64(applied.Position.Index)),
 		zap.Uint64("term", uint64(applied.Position.Term)), zap.Int64("revision", int64(applied.Revision)))
-	if in.refetch != nil {
+	if in.Requested() {
 		// A repair ends with entries that confirm the new state, also if the disk is still full. The check limits them.
 		n.Space.entryBytes.Store(math.MaxInt32)
 		n.Space.requestCheck()
 	}
-	in.refetch.finish(nil)
+	in.Adopted()
 	return nil
 }
 
 // switchStore makes the store of a snapshot the current one on disk, and then resets the log unless keepLog
 // is set. The store's mark of adoption is removed last, so that a start after a crash can complete the reset.
 // The applier must be paused.
-func (w *writer) switchStore(in *incomingSnapshot, keepLog bool) error {
+func (w *writer) switchStore(in *Incoming, keepLog bool) error {
 	n := w.node
 	if keepLog {
 		// Entries that the applier was given are committed and in the log, so they can be replayed.
 		// Later entries will reach the applier. It skips those that the new store already has.
-		if err := n.Replica.Replay(in.machine, n.applier.lastIndex); err != nil {
+		if err := n.Replica.Replay(in.Machine, n.applier.lastIndex); err != nil {
 			return fmt.Errorf("apply the log to the state of the leader: %w", err)
 		}
 	}
-	if err := in.machine.InheritCovered(n.Replica.Machine()); err != nil { // ForgetAdoption flushes it
+	if err := in.Machine.InheritCovered(n.Replica.Machine()); err != nil { // ForgetAdoption flushes it
 		return err
 	}
-	if err := n.Stores.Locked(func() error { return n.Stores.Dir.SwitchStore(in.name) }); err != nil {
+	if err := n.Stores.Locked(func() error { return n.Stores.Dir.SwitchStore(in.Name) }); err != nil {
 		return fmt.Errorf("install the store of a snapshot: %w", err)
 	}
 	if !keepLog {
-		if err := n.Replica.Log().Reset(in.at); err != nil {
+		if err := n.Replica.Log().Reset(in.At); err != nil {
 			return fmt.Errorf("start the log after a snapshot: %w", err)
 		}
 	}
-	return in.machine.DB().ForgetAdoption()
+	return in.Machine.DB().ForgetAdoption()
 }
 
 // replaceMachine makes m the current machine for all readers. The applier must be parked. oldName
@@ -133,9 +175,9 @@ func (w *writer) replaceMachine(m *machine.Machine, oldName string, discard bool
 	n := w.node
 	old := n.Replica.Machine()
 	// The snapshot may or may not include the commands that are under way, so their outcome is unknown.
-	n.queue.failInFlight(ErrTimeoutLeaderLoss)
+	n.queue.FailInFlight(ErrTimeoutLeaderLoss)
 	n.Replica.Adopt(m)
-	replaced := n.current.Swap(newHandle(n.life, m))
+	replaced := n.current.Swap(newHandle(n.life, n.jobsConfig(), m))
 	n.lookahead.reset()
 	n.Trust.SetDiscarding(discard)
 	applied := m.State()
@@ -146,7 +188,35 @@ func (w *writer) replaceMachine(m *machine.Machine, oldName string, discard bool
 	n.Checker.Adopted()
 	n.applier.notifyChanges()
 	replaced.cancel(store.ErrReplaced) // the maintenance moves to the new store
-	n.stores.retire(oldName, old)
-	n.stores.removeUnfinished()
+	n.stores.Retire(oldName, old)
+	n.stores.RemoveUnfinished()
 	n.loop.Signal()
+}
+
+// installPlaceholder replaces the store by a placeholder, and returns the name of the old one. It runs on the writer,
+// so no snapshot is adopted meanwhile. See Receiver.RefetchInPlace for the order of the steps.
+func (w *writer) installPlaceholder(cause string) (old string, err error) {
+	n := w.node
+	resume, err := n.applier.park()
+	if err != nil {
+		return "", err
+	}
+	defer resume()
+	name, placeholder, err := n.stores.CreatePlaceholder(n.Replica.Machine())
+	if err != nil {
+		return "", err
+	}
+	n.Trust.SetDiscarding(true)
+	err = n.Stores.Locked(func() error {
+		old = n.Stores.Dir.StoreName()
+		return n.Stores.Dir.SwitchToDamagedStore(name, cause)
+	})
+	if err != nil {
+		n.Fail(err) // only the next start can tell which store is current
+		return "", errors.Join(err, CloseStore(placeholder))
+	}
+	w.replaceMachine(placeholder, old, true)
+	n.Logger.Warn("the disk has no room for a second store, so this member has deleted its wrong keys first",
+		zap.String("store", old))
+	return old, nil
 }

@@ -58,7 +58,7 @@ func (s *Space) allow(c *command.Command) error {
 			return nil
 		}
 	}
-	n.reportLimited(refusedForSpace, c.User, c.Demand)
+	n.limited.Report(RefusedForSpace, c.User, c.Demand)
 	return ErrNoSpace
 }
 

@@ -80,15 +80,15 @@ func (a *applier) run() error {
 			onApplied(p)
 		}
 		n.hub.Publish(p.Changes())
-		n.queue.deliver(p.Replies())
-		if n.queue.waitingForTurn() > 0 {
+		n.queue.Deliver(p.Replies())
+		if n.queue.WaitingForTurn() > 0 {
 			n.loop.Signal() // the backlog has become shorter
 		}
-		n.current.Load().wakeMaintenance()
+		n.current.Load().jobs.Applied()
 		if applied.Position.Term != term {
 			// A command that was proposed in an earlier term and has not arrived by now never will. Propose it again.
 			term = applied.Position.Term
-			if n.queue.retryBeforeTerm(term) > 0 {
+			if n.queue.RetryBeforeTerm(term) > 0 {
 				n.loop.Signal()
 			}
 		}
@@ -107,7 +107,7 @@ func (a *applier) run() error {
 		if len(work) > 0 {
 			started := n.now()
 			marked = started
-			n.queue.committedBy.Store(a.queuedAt.Load())
+			n.queue.SetCommitted(time.Duration(a.queuedAt.Load()))
 			if !a.discarding.Load() {
 				n.Writers.Begin()
 				if n.BeforeApply != nil {

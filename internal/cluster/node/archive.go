@@ -2,7 +2,6 @@ package node
 
 import (
 	"holdfast/internal/lib/ident"
-	"holdfast/internal/lib/wakeup"
 	"holdfast/internal/state/mvcc"
 )
 
@@ -25,7 +24,5 @@ func (n *Node) KeepVersions(archived ident.Revision) {
 	n.archived.Store(int64(archived))
 	h := n.current.Load()
 	h.KV.Retain(mvcc.ForArchive, archived)
-	if h.swept.Load().revision < h.KV.Compacted() {
-		wakeup.Signal(h.wakeSweeper)
-	}
+	h.jobs.ResumeSweep()
 }

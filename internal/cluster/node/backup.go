@@ -73,7 +73,11 @@ func (n *Node) Backup(ctx context.Context, since *BackupPoint, confirms bool) (*
 	if err := n.proposeMark(ctx, mark); err != nil {
 		return nil, err
 	}
-	source, err := n.Snapshots.openSource(mark)
+	var source *snapshot.Source
+	err = n.WithStore(func(db *store.DB) (err error) {
+		source, err = snapshot.Open(db, mark) // the view holds the store until it is closed
+		return err
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -87,7 +91,7 @@ func (n *Node) Backup(ctx context.Context, since *BackupPoint, confirms bool) (*
 // MarkBackup puts a new backup mark into the log, and returns when this member's store knows it. A store that has the
 // mark continues the history of that backup, so a later backup of it can be incremental.
 func (n *Node) MarkBackup(ctx context.Context) (id uint64, err error) {
-	if id = n.Snapshots.newID(); requested(id) {
+	if id = n.NewID(); requested(id) {
 		id ^= command.BackupTag
 	}
 	return id, n.proposeMark(ctx, id)
@@ -106,8 +110,8 @@ func requested(mark uint64) bool {
 // LastBackup returns the mark in the log and the revision of the last backup that a client has stored. ok
 // is false if there is none. The archive leaves marks too, and earlier releases did not tag a client's, so an
 // untagged mark counts only if archive is false.
-func (s *Snapshots) LastBackup(archive bool) (last BackupPoint, ok bool, err error) {
-	marks, err := s.node.BackupMarks()
+func (n *Node) LastBackup(archive bool) (last BackupPoint, ok bool, err error) {
+	marks, err := n.BackupMarks()
 	for _, m := range slices.Backward(marks) {
 		if m.ID&command.BackupTag == command.BackupStored {
 			// The backup has the revision of its beginning, not that of its confirmation.
@@ -130,15 +134,6 @@ func (n *Node) BackupMarks() (marks []machine.BackupMark, err error) {
 		return err
 	})
 	return marks, err
-}
-
-// openSource takes a view of the current store for a snapshot or a backup. The view holds the store until it is closed.
-func (s *Snapshots) openSource(id uint64) (source *snapshot.Source, err error) {
-	err = s.node.WithStore(func(db *store.DB) error {
-		source, err = snapshot.Open(db, id)
-		return err
-	})
-	return source, err
 }
 
 // proposeMark puts a backup mark into the log.

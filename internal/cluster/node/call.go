@@ -43,9 +43,9 @@ func (p *Peers) Call(ctx context.Context, from ident.MemberID, method string, re
 	name, argument, _ := strings.Cut(method, " ")
 	switch name {
 	case CallSnapshot:
-		return p.node.Snapshots.answerFetch(from, request)
+		return p.node.sender.AnswerFetch(from, request)
 	case CallPieces:
-		return p.node.Snapshots.answerPieces(from, request)
+		return p.node.Snapshots.AnswerPieces(from, request)
 	case CallLead:
 		return []byte(p.refusalToLead(ctx, request)), nil
 	case CallHash:

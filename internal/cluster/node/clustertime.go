@@ -24,6 +24,7 @@ import (
 type timekeeper struct {
 	reported atomic.Pointer[reportedTime] // nil before the first report of a leader
 	settled  atomic.Pointer[settledTime]  // nil before the first one
+	wanted   atomic.Bool                  // make an entry even if no proposal waits; see LogTime
 	withheld atomic.Bool                  // the last call of KeepTime did not ask for an entry
 
 	mu struct {
@@ -61,7 +62,7 @@ func (n *Node) ClusterTime() (elapsed uint64, leading bool) {
 // LogTime asks for the cluster time to be logged. If this member leads and its last entry is older
 // than 250 ms, the loop makes an entry that carries only the time. LogTime does not wait.
 func (n *Node) LogTime() {
-	if !n.queue.timeWanted.Swap(true) {
+	if !n.time.wanted.Swap(true) {
 		n.loop.Signal()
 	}
 }
@@ -106,7 +107,7 @@ func (n *Node) mayWithholdTime() bool {
 
 // logTime proposes the time if LogTime has asked for it and this leader has made no entry lately.
 func (l *loopState) logTime() error {
-	if !l.node.queue.timeWanted.Swap(false) || l.state.Role != raft.StateLeader || !l.pacer.mayLogTime(l.node.now()) {
+	if !l.node.time.wanted.Swap(false) || l.state.Role != raft.StateLeader || !l.pacer.mayLogTime(l.node.now()) {
 		return nil
 	}
 	if err := l.proposeTime(); err != nil {

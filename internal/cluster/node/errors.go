@@ -1,24 +1,28 @@
 package node
 
-import "errors"
+import (
+	"errors"
+
+	"holdfast/internal/cluster/nodeerror"
+)
 
 // The errors of a node. Where a comment says so, nothing was appended. After the other errors the
 // outcome of a command is unknown. In both cases the node does not propose it again.
 var (
 	// ErrTooManyRequests: a queue between the client and the log is full. Nothing was appended.
-	ErrTooManyRequests = errors.New("too many requests")
+	ErrTooManyRequests = nodeerror.ErrTooManyRequests
 	// ErrRequestTooLarge: the command is larger than --max-request-bytes. Nothing was appended.
 	ErrRequestTooLarge = errors.New("request is too large")
 	// ErrNoSpace: the disk or the quota has no space for commands that grow the store. Nothing was appended.
 	ErrNoSpace = errors.New("database space exceeded")
 	// ErrCorrupt: this member's state differs from the cluster's, so it refuses reads and writes.
-	ErrCorrupt = errors.New("corrupt cluster")
+	ErrCorrupt = nodeerror.ErrCorrupt
 	// ErrStopped: the node is stopping or has stopped.
-	ErrStopped = errors.New("server stopped")
+	ErrStopped = nodeerror.ErrStopped
 	// ErrNoLeader: no leader is known.
-	ErrNoLeader = errors.New("no leader")
+	ErrNoLeader = nodeerror.ErrNoLeader
 	// ErrNotLeader: the call needs the leader, and this member does not lead.
-	ErrNotLeader = errors.New("not leader")
+	ErrNotLeader = nodeerror.ErrNotLeader
 	// ErrRemoved: the cluster has removed this member, and it has stopped.
 	ErrRemoved = errors.New("the member has been permanently removed from the cluster")
 	// ErrUnhealthy: too few members are connected for the requested change.

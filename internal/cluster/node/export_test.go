@@ -5,13 +5,11 @@ import "time"
 // Exports for the tests of package node_test.
 
 const (
-	SnapshotOfferTimeout = snapshotOfferTimeout
-	ReadyAlone           = leaderlessReadyTimeout
+	ReadyAlone = leaderlessReadyTimeout
 )
 
 func (n *Node) Park() (resume func(), err error) { return n.applier.park() }
-func (n *Node) SpaceMeasuredAt() time.Duration   { return n.current.Load().garbage.Load().At }
-func (n *Node) Refetching() bool                 { return n.Snapshots.refetching() }
+func (n *Node) SpaceMeasuredAt() time.Duration   { return n.current.Load().jobs.Garbage().At }
 func (n *Node) SpareFailed(err error)            { n.Space.setSpareError(err) }
 func (n *Node) SpareReady()                      { n.Space.setSpareError(nil) }
 

@@ -56,7 +56,7 @@ func (l *loopState) forward() {
 		return
 	}
 	for due := 0; ; due -= len(l.batch) { // what the pacer has let go may take several batches
-		bound, bytes, waiting := l.node.queue.inFlight()
+		bound, bytes, waiting := l.node.queue.InFlight()
 		if waiting == 0 {
 			return
 		}
@@ -65,12 +65,12 @@ func (l *loopState) forward() {
 			due = waiting
 		}
 		if due > 0 && belowForwardLimits(bound, bytes) {
-			l.batch = l.node.queue.take(l.batch[:0], forwardBytes, term)
+			l.batch = l.node.queue.Take(l.batch[:0], forwardBytes, term)
 		} else {
 			if gathered := l.pacer.lastForward + packWait; gathered > now {
 				l.wakeBy(gathered) // over a long link, no answer wakes the loop by then
 			}
-			l.batch = l.node.queue.takePriority(l.batch[:0], packBytes, term)
+			l.batch = l.node.queue.TakePriority(l.batch[:0], packBytes, term)
 		}
 		if l.batch = l.dropLeaderChanges(l.batch, term); len(l.batch) == 0 {
 			return
@@ -78,9 +78,9 @@ func (l *loopState) forward() {
 		f.number++
 		f.to, l.pacer.lastForward = leader, l.node.now()
 		for _, p := range l.batch {
-			p.forward = f.number
+			p.Forward = f.number
 		}
-		l.sendForward(f.number, len(l.batch), func(i int) *command.Command { return &l.batch[i].command })
+		l.sendForward(f.number, len(l.batch), func(i int) *command.Command { return &l.batch[i].Command })
 		clear(l.batch)
 	}
 }
@@ -156,7 +156,7 @@ func (l *loopState) admitForwards() {
 		for i := range a.commands {
 			c := &a.commands[i]
 			switch {
-			case len(c.Payload) > int(l.node.Settings.MaxRequestBytes) && !isPriority(c):
+			case len(c.Payload) > int(l.node.Settings.MaxRequestBytes) && !IsPriority(c):
 				l.rejectForward(a.from, rejectError, a.term, ErrRequestTooLarge.Error(), []uint64{c.Origin.Sequence})
 			case l.node.Space.rejects(c):
 				l.rejectForward(a.from, rejectError, a.term, ErrNoSpace.Error(), []uint64{c.Origin.Sequence})
@@ -198,12 +198,12 @@ func (l *loopState) rejectForward(to ident.MemberID, why rejectReason, term iden
 func (l *loopState) handleRejection(from ident.MemberID, f *rejection) {
 	switch f.reason {
 	case rejectRetry:
-		l.node.queue.requeue(f.sequences, f.term)
+		l.node.queue.Requeue(f.sequences, f.term)
 		l.forwarding.refusedBy, l.forwarding.refusedTerm, l.forwarding.resumeAt = from, f.term, l.node.now()+l.node.Settings.HeartbeatInterval
 	case rejectBusy:
-		l.node.metrics.proposalsFailed.Add(float64(l.node.queue.fail(f.sequences, f.term, ErrTooManyRequests)))
+		l.node.metrics.proposalsFailed.Add(float64(l.node.queue.Fail(f.sequences, f.term, ErrTooManyRequests)))
 	case rejectError:
-		l.node.metrics.proposalsFailed.Add(float64(l.node.queue.fail(f.sequences, f.term, errorFromText(f.text))))
+		l.node.metrics.proposalsFailed.Add(float64(l.node.queue.Fail(f.sequences, f.term, errorFromText(f.text))))
 	}
 }
 

@@ -2,12 +2,7 @@ package node
 
 import (
 	"context"
-	"sync/atomic"
-	"time"
 
-	"holdfast/internal/cluster/space"
-	"holdfast/internal/lib/ident"
-	"holdfast/internal/lib/wakeup"
 	"holdfast/internal/state/machine"
 	"holdfast/internal/state/mvcc"
 	"holdfast/internal/storage/store"
@@ -19,41 +14,18 @@ type Handle struct {
 	DB *store.DB
 	KV *mvcc.Store
 
-	machine *machine.Machine
-
 	// ctx ends with store.ErrReplaced when the store is replaced, and with ErrStopped when the node stops.
 	ctx    context.Context
 	cancel context.CancelCauseFunc
 
-	// The state of the maintenance of this store.
-	wakeSweeper, wakeMeter, wakeReclaimer, wakeIndexer chan struct{}
-
-	turn      chan struct{}  // holds a token while a sweep or a purge deletes or rewrites versions
-	compacted ident.Revision // when the sweeper was last woken; belongs to the applier
-	swept     atomic.Pointer[sweepProgress]
-
-	garbage    atomic.Pointer[space.Garbage] // the space meter's last result
-	reclaiming atomic.Bool                   // the reclaimer is at work
-	budget     timeBudget                    // only the reclaimer uses it
-
-	// The free disk space for which the sweeper and the reclaimer wait, or 0; see noroom.go.
-	sweepNeeds, reclaimNeeds atomic.Uint64
-	noRoomPause              time.Duration // only the reclaimer uses it
+	jobs *Jobs
 }
 
 // newHandle returns the handle of the store of m.
-func newHandle(life context.Context, m *machine.Machine) *Handle {
-	token := func() chan struct{} { return make(chan struct{}, 1) }
-	h := &Handle{
-		DB: m.DB(), KV: m.KV(), machine: m, turn: token(),
-		wakeSweeper: token(), wakeMeter: token(), wakeReclaimer: token(), wakeIndexer: token(),
-	}
-	h.garbage.Store(new(space.Garbage))
+func newHandle(life context.Context, jobs JobsConfig, m *machine.Machine) *Handle {
+	h := &Handle{DB: m.DB(), KV: m.KV()}
 	h.ctx, h.cancel = context.WithCancelCause(life)
-	h.compacted = h.KV.Compacted()
-	h.swept.Store(&sweepProgress{next: make(chan struct{})})
-	wakeup.Signal(h.wakeSweeper) // an earlier compaction may be unfinished
-	wakeup.Signal(h.wakeMeter)
+	h.jobs = NewJobs(h.ctx, jobs, m)
 	return h
 }
 

@@ -34,6 +34,14 @@ func (p *Peers) Unreachable(id ident.MemberID) {
 	})
 }
 
+// Snapshot accepts a snapshot that another member offers; see Receiver.Accept.
+func (p *Peers) Snapshot(from ident.MemberID, m *raftpb.Message, id uint64) (transport.Sink, error) {
+	if p.IsRemoved(from) {
+		return nil, ErrRemoved
+	}
+	return p.node.Snapshots.Accept(from, m, id)
+}
+
 // SnapshotSent reports the result of sending a snapshot.
 func (p *Peers) SnapshotSent(id ident.MemberID, err error) {
 	if err != nil {
@@ -122,7 +130,7 @@ func (l *loopState) queueMessages(ms []*raftpb.Message) {
 			continue
 		}
 		if m.GetType() == raftpb.MsgSnap {
-			l.node.Snapshots.wanted.Put(m)
+			l.node.sender.Request(m)
 			continue
 		}
 		l.node.time.addToVote(m)

@@ -6,13 +6,16 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
 	"google.golang.org/protobuf/proto"
 
+	"holdfast/internal/cluster/nodeerror"
 	"holdfast/internal/cluster/snapshot"
 	"holdfast/internal/cluster/transport"
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/lib/invariant"
 	"holdfast/internal/state/machine"
 	"holdfast/internal/storage/store"
 )
@@ -27,18 +30,56 @@ var (
 	errSnapshotReplaced = errors.New("another snapshot has replaced it")
 )
 
-// incomingSnapshot is a snapshot that is being received. It is a transport.Sink.
-type incomingSnapshot struct {
-	node    *Node
-	from    ident.MemberID
-	id      uint64 // id of the snapshot
-	message *raftpb.Message
-	at      ident.Position
-	refetch *refetch // set if this member asked for the snapshot; nil if raft did
+// ReceiverConfig is what a Receiver needs from its member.
+type ReceiverConfig struct {
+	Member
+	Stores     *SideStores
+	TableBytes uint64             // approximate size of a table of the new store; 0 means 64 MiB
+	Reserve    uint64             // --min-free-bytes
+	Bytes      prometheus.Counter // counts the chunks that arrive
 
-	name    string // directory name of the new store
-	path    string
-	machine *machine.Machine // of the new store, when that is complete
+	// Complete gets each snapshot whose store is complete. The member passes its message to raft, and then calls Claim
+	// or Declined. Late gets the message of a snapshot that has nothing new, which raft must answer. Neither may block.
+	Complete func(*Incoming)
+	Late     func(*raftpb.Message)
+	// InstallPlaceholder replaces the member's store by a placeholder, and returns the name of the old one.
+	InstallPlaceholder func(cause string) (old string, err error)
+	Fail               func(error) // stops the member
+}
+
+// Receiver holds the snapshots that are being received or wait for their adoption. Any goroutine may call its methods.
+type Receiver struct {
+	c      ReceiverConfig
+	noRoom atomic.Pointer[error] // why the last chunk that arrived did not fit on the disk, or nil
+
+	mu struct {
+		sync.Mutex
+		arriving *Incoming                    // the one that is being received
+		complete map[ident.Position]*Incoming // received; wait for raft or to be adopted by the writer
+		refetch  *refetch                     // the request of this member; see Refetch
+		closed   bool
+	}
+}
+
+// NewReceiver returns a Receiver. Run ends its transfers when the member stops.
+func NewReceiver(c ReceiverConfig) *Receiver {
+	r := &Receiver{c: c}
+	r.mu.complete = make(map[ident.Position]*Incoming)
+	return r
+}
+
+// Incoming is a snapshot that is being received. It is a transport.Sink. Its exported fields must not be changed.
+type Incoming struct {
+	Message *raftpb.Message // the MsgSnap that has announced it
+	At      ident.Position
+	Name    string           // directory name of the new store
+	Machine *machine.Machine // of the new store, when that is complete
+
+	receiver *Receiver
+	from     ident.MemberID
+	id       uint64   // id of the snapshot
+	refetch  *refetch // set if this member asked for the snapshot; nil if raft did
+	path     string   // of the new store
 
 	arrived   atomic.Uint64 // bytes in the new store, including those left by earlier transfers
 	expected  atomic.Uint64 // approximate total; 0 while it is unknown
@@ -52,82 +93,78 @@ type incomingSnapshot struct {
 	}
 }
 
-// Snapshot accepts a snapshot that another member offers, and returns the sink for its chunks. Only one
+// Accept accepts a snapshot that another member offers, and returns the sink for its chunks. Only one
 // arrives at a time. A new one replaces the one under way if its term is later, or if this member has
 // requested the new one (a refetch).
-func (p *Peers) Snapshot(from ident.MemberID, m *raftpb.Message, id uint64) (_ transport.Sink, err error) {
-	n := p.node
+func (r *Receiver) Accept(from ident.MemberID, m *raftpb.Message, id uint64) (_ transport.Sink, err error) {
 	meta := m.GetSnapshot().GetMetadata()
 	isOffer := m.GetType() == raftpb.MsgSnap && meta != nil
-	wellAddressed := ident.MemberID(m.GetFrom()) == from && ident.MemberID(m.GetTo()) == n.Identity.Member
+	wellAddressed := ident.MemberID(m.GetFrom()) == from && ident.MemberID(m.GetTo()) == r.c.Identity.Member
 	if !isOffer || !wellAddressed {
 		return nil, errors.New("the message does not offer a snapshot to this member")
 	}
-	if n.Stores == nil {
+	if r.c.Stores.dir == nil {
 		return nil, errNoStores
 	}
-	if n.Peers.IsRemoved(from) {
-		return nil, ErrRemoved
-	}
-	in := &incomingSnapshot{node: n, from: from, id: id, message: m, at: positionOf(meta)}
-	s := &n.Snapshots
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if r := s.mu.refetch; r != nil && r.id == id && r.from == from {
+	in := &Incoming{receiver: r, from: from, id: id, Message: m, At: PositionOf(meta)}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if asked := r.mu.refetch; asked != nil && asked.id == id && asked.from == from {
 		// The goroutine that has asked for this snapshot waits, so it must learn of a refusal too.
-		in.refetch = r
+		in.refetch = asked
 		defer func() {
 			if err != nil {
-				r.finish(err)
+				asked.finish(err)
 				return
 			}
-			r.offered.Store(true)
+			asked.offered.Store(true)
 		}()
 	}
-	status := n.Status()
+	status := r.c.Raft()
 	switch {
-	case s.mu.closed:
-		return nil, ErrStopped
-	case in.refetch == nil && in.at.Index <= status.Index:
+	case r.mu.closed:
+		return nil, nodeerror.ErrStopped
+	case in.refetch == nil && in.At.Index <= status.Commit:
 		// Only a refetch, which replaces a wrong state, is of use without newer entries.
 		// raft answers the sender with this member's progress.
-		n.runOnLoop(func(l *loopState) error { return l.receiveRaft(m) })
+		r.c.Late(m)
 		return nil, errSnapshotLate
 	case ident.Term(m.GetTerm()) < status.Term:
 		return nil, errSnapshotLate
 	}
-	if err := s.makeWayFor(in); err != nil {
+	if err := r.makeWayFor(in); err != nil {
 		return nil, err
 	}
-	if err := s.beginReceiving(in); err != nil {
+	if err := r.beginReceiving(in); err != nil {
 		return nil, err
 	}
-	n.Logger.Info("receiving a snapshot", zap.Stringer("from", from), zap.Uint64("index", uint64(in.at.Index)), zap.Uint64("term", uint64(in.at.Term)))
+	r.c.Logger.Info("receiving a snapshot", zap.Stringer("from", from),
+		zap.Uint64("index", uint64(in.At.Index)), zap.Uint64("term", uint64(in.At.Term)))
 	return in, nil
 }
 
 // makeWayFor ends the snapshot that is arriving, if in may replace it. After nil, no snapshot is arriving. The caller
 // holds mu, which makeWayFor releases meanwhile.
-func (s *Snapshots) makeWayFor(in *incomingSnapshot) error {
-	before := s.mu.arriving
+func (r *Receiver) makeWayFor(in *Incoming) error {
+	before := r.mu.arriving
 	if before == nil {
 		return nil
 	}
-	if in.refetch == nil && in.message.GetTerm() <= before.message.GetTerm() {
+	if in.refetch == nil && in.Message.GetTerm() <= before.Message.GetTerm() {
 		return errSnapshotBusy
 	}
 	// From here on the old snapshot cannot reach raft, because Finish drops one that is not the arriving one.
 	before.cancelled.Store(true)
-	s.mu.arriving = nil
+	r.mu.arriving = nil
 
 	// It must end before the new one is prepared, which takes over its directory with the pieces that have arrived.
 	// end waits for a write to the disk. The node's loop needs mu too, and must not wait for that.
-	s.mu.Unlock()
+	r.mu.Unlock()
 	before.end(errSnapshotReplaced)
-	s.mu.Lock()
+	r.mu.Lock()
 
 	// Meanwhile the node may have stopped, or a third snapshot may have begun. in owns nothing yet, so it can give up.
-	if s.mu.closed || s.mu.arriving != nil {
+	if r.mu.closed || r.mu.arriving != nil {
 		return errSnapshotBusy
 	}
 	return nil
@@ -135,55 +172,55 @@ func (s *Snapshots) makeWayFor(in *incomingSnapshot) error {
 
 // beginReceiving makes in the arriving snapshot, and prepares its directory. The caller holds mu, which beginReceiving
 // releases meanwhile.
-func (s *Snapshots) beginReceiving(in *incomingSnapshot) error {
+func (r *Receiver) beginReceiving(in *Incoming) error {
 	// in takes the place first, so that other offers and close find it while mu is released. They must not end it
 	// before it has a builder, so its own lock is taken before they can see it. For the same reason that cannot block.
-	s.mu.arriving = in
+	r.mu.arriving = in
 	in.mu.Lock()
 
-	s.mu.Unlock() // prepare reads the disk
+	r.mu.Unlock() // prepare reads the disk
 	err := in.prepare()
 	in.mu.Unlock()
-	s.mu.Lock()
+	r.mu.Lock()
 
-	if s.mu.arriving != in {
+	if r.mu.arriving != in {
 		// The goroutine that has taken in from its place also calls end, which releases the directory.
 		return errSnapshotReplaced
 	}
 	if err != nil {
-		s.mu.arriving = nil
+		r.mu.arriving = nil
 	}
 	return err
 }
 
 // prepare finds a directory for the new store and reads what earlier transfers left there. That may
 // take time, so the caller holds only the lock of in.
-func (in *incomingSnapshot) prepare() (err error) {
-	n := in.node
-	if in.name, in.path, in.mu.partial, err = n.stores.nextDir(); err != nil {
+func (in *Incoming) prepare() (err error) {
+	r := in.receiver
+	if in.Name, in.path, in.mu.partial, err = r.c.Stores.nextDir(); err != nil {
 		in.mu.ended = err
 		return err
 	}
-	o := snapshot.BuilderOptions{TableBytes: n.SnapshotTables, Partial: in.mu.partial}
+	o := snapshot.BuilderOptions{TableBytes: r.c.TableBytes, Partial: in.mu.partial}
 	o.CheckVersion = machine.RefuseNewer
-	o.Reserve = uint64(n.Space.Verdict().SnapshotReserve)
+	o.Reserve = uint64(r.c.Space().SnapshotReserve)
 	if in.refetch != nil && in.refetch.inPlace {
-		o.Reserve, o.TryAnySize = n.MinFreeBytes/inPlaceShare, true
+		o.Reserve, o.TryAnySize = r.c.Reserve/inPlaceShare, true
 	}
-	want := snapshot.Expected{ID: in.id, Cluster: n.Identity.Cluster, Position: in.at}
-	in.mu.builder = snapshot.NewBuilder(n.FS, in.path, n.Identity, want, o)
+	want := snapshot.Expected{ID: in.id, Cluster: r.c.Identity.Cluster, Position: in.At}
+	in.mu.builder = snapshot.NewBuilder(r.c.Stores.fs, in.path, r.c.Identity, want, o)
 	return nil
 }
 
 // Next returns the number of the chunk that the sender must send next.
-func (in *incomingSnapshot) Next() uint64 {
+func (in *Incoming) Next() uint64 {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	return in.mu.builder.Next()
 }
 
 // Write adds a chunk to the new store and updates the progress. It fails if the snapshot has ended or was replaced.
-func (in *incomingSnapshot) Write(number uint64, chunk []byte) error {
+func (in *Incoming) Write(number uint64, chunk []byte) error {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	if in.mu.ended != nil {
@@ -192,7 +229,7 @@ func (in *incomingSnapshot) Write(number uint64, chunk []byte) error {
 	if in.cancelled.Load() {
 		return errSnapshotReplaced
 	}
-	in.node.metrics.snapshotBytes.Add(float64(len(chunk)))
+	in.receiver.c.Bytes.Add(float64(len(chunk)))
 	err := in.mu.builder.Write(number, chunk)
 	in.expected.Store(in.mu.builder.Header().Bytes)
 	in.arrived.Store(in.mu.builder.Bytes())
@@ -200,62 +237,62 @@ func (in *incomingSnapshot) Write(number uint64, chunk []byte) error {
 	if errors.Is(err, snapshot.ErrNoRoom) {
 		noRoom = new(err)
 	}
-	in.node.Snapshots.noRoom.Store(noRoom)
+	in.receiver.noRoom.Store(noRoom)
 	in.failIfNewer(err)
 	return err
 }
 
 // failIfNewer stops the member if this build is too old for the snapshot, because the next one would fail too (I5).
-func (in *incomingSnapshot) failIfNewer(err error) {
+func (in *Incoming) failIfNewer(err error) {
 	if errors.Is(err, machine.ErrNewerMachine) {
-		in.node.Fail(err)
+		in.receiver.c.Fail(err)
 	}
 }
 
 // MissingRoom says why the disk keeps a member without data from receiving it, or is empty.
-func (s *Snapshots) MissingRoom() string {
-	if refusal := s.noRoom.Load(); refusal != nil {
+func (r *Receiver) MissingRoom() string {
+	if refusal := r.noRoom.Load(); refusal != nil {
 		return (*refusal).Error()
 	}
 	// A full member takes no entries, so it may not even be offered a snapshot.
-	if v := s.node.Space.Verdict(); v.DiskFull {
+	if v := r.c.Space(); v.DiskFull {
 		return v.Reason()
 	}
 	return ""
 }
 
 // Finish completes the new store, opens it, and tells raft.
-func (in *incomingSnapshot) Finish() error {
+func (in *Incoming) Finish() error {
 	err := in.finish()
 	if err != nil {
 		in.Abort(err)
 		in.failIfNewer(err)
 		return err
 	}
-	n := in.node
-	s := &n.Snapshots
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	r := in.receiver
+	r.mu.Lock()
+	defer r.mu.Unlock()
 	switch {
-	case s.mu.closed:
-		return errors.Join(ErrStopped, closeStore(in.machine))
-	case s.mu.arriving != in:
+	case r.mu.closed:
+		return errors.Join(nodeerror.ErrStopped, CloseStore(in.Machine))
+	case r.mu.arriving != in:
 		in.drop()
 		return errSnapshotReplaced
 	}
-	s.mu.arriving = nil
-	if s.mu.complete[in.at] != nil {
+	r.mu.arriving = nil
+	if r.mu.complete[in.At] != nil {
 		in.drop()
 		return errSnapshotReplaced
 	}
-	s.mu.complete[in.at] = in
-	n.Logger.Info("a snapshot has arrived", zap.Stringer("from", in.from), zap.Uint64("index", uint64(in.at.Index)))
-	n.runOnLoop(in.offerToRaft)
+	r.mu.complete[in.At] = in
+	r.c.Logger.Info("a snapshot has arrived",
+		zap.Stringer("from", in.from), zap.Uint64("index", uint64(in.At.Index)))
+	r.c.Complete(in)
 	return nil
 }
 
 // finish completes and opens the received store, and checks that it is the one that the leader has announced.
-func (in *incomingSnapshot) finish() error {
+func (in *Incoming) finish() error {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	if in.mu.ended != nil {
@@ -264,40 +301,42 @@ func (in *incomingSnapshot) finish() error {
 	if err := in.mu.builder.Finish(); err != nil {
 		return err
 	}
-	m, err := in.node.stores.open(in.path)
+	m, err := in.receiver.c.Stores.open(in.path)
 	if err != nil {
 		return err
 	}
-	if want := in.message.GetSnapshot().GetMetadata(); m.Applied() != in.at || !proto.Equal(m.ConfState(), want.GetConfState()) {
+	want := in.Message.GetSnapshot().GetMetadata()
+	if m.Applied() != in.At || !proto.Equal(m.ConfState(), want.GetConfState()) {
 		return errors.Join(fmt.Errorf("%w: the store stands at %v with the configuration %v, and %v was announced",
-			snapshot.ErrWrongSnapshot, m.Applied(), m.ConfState(), want), closeStore(m))
+			snapshot.ErrWrongSnapshot, m.Applied(), m.ConfState(), want), CloseStore(m))
 	}
 	// The new store has the sender's history, and this member may have to send it on.
-	if err := m.DB().AddTermBounds(store.DecodeTermBounds(in.message.GetContext())); err != nil {
-		return errors.Join(err, closeStore(m))
+	if err := m.DB().AddTermBounds(store.DecodeTermBounds(in.Message.GetContext())); err != nil {
+		return errors.Join(err, CloseStore(m))
 	}
-	in.machine, in.mu.ended = m, errors.New("the snapshot is complete")
+	in.Machine, in.mu.ended = m, errors.New("the snapshot is complete")
 	return nil
 }
 
 // Abort gives up a snapshot, so that another one can arrive. What is usable stays for that one.
-func (in *incomingSnapshot) Abort(why error) {
-	s := &in.node.Snapshots
-	s.mu.Lock()
-	current := s.mu.arriving == in
+func (in *Incoming) Abort(why error) {
+	r := in.receiver
+	r.mu.Lock()
+	current := r.mu.arriving == in
 	if current {
-		s.mu.arriving = nil
+		r.mu.arriving = nil
 	}
-	s.mu.Unlock()
+	r.mu.Unlock()
 	if current {
-		in.node.Logger.Warn("abandoned a snapshot", zap.Stringer("from", in.from), zap.Uint64("index", uint64(in.at.Index)), zap.Error(why))
+		in.receiver.c.Logger.Warn("abandoned a snapshot", zap.Stringer("from", in.from),
+			zap.Uint64("index", uint64(in.At.Index)), zap.Error(why))
 	}
 	in.end(why)
 }
 
 // end stops the construction of the store unless it is complete. What has arrived stays for the
 // next snapshot, or is removed if it is of no use.
-func (in *incomingSnapshot) end(why error) {
+func (in *Incoming) end(why error) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	if in.mu.ended != nil {
@@ -305,54 +344,79 @@ func (in *incomingSnapshot) end(why error) {
 	}
 	in.mu.ended = why
 	if in.mu.builder.Abandon() {
-		in.node.stores.keepUnfinished(in.name)
+		in.receiver.c.Stores.keepUnfinished(in.Name)
 	} else {
-		in.node.stores.retire(in.name, nil)
+		in.receiver.c.Stores.Retire(in.Name, nil)
 	}
 	in.refetch.finish(why)
 }
 
 // drop removes a complete store that is not adopted.
-func (in *incomingSnapshot) drop() {
-	in.node.stores.retire(in.name, in.machine)
+func (in *Incoming) drop() {
+	in.receiver.c.Stores.Retire(in.Name, in.Machine)
 	in.refetch.finish(errSnapshotReplaced)
 }
 
-// offerToRaft offers a complete snapshot to raft. raft does not accept it if it has come further in the meantime or
-// follows another leader. The store is then removed. But a snapshot that this member asked for is adopted anyway.
-func (in *incomingSnapshot) offerToRaft(l *loopState) error {
-	n := in.node
-	s := &n.Snapshots
-	l.adopting = ident.Position{} // an earlier snapshot may have had the same position
-	m := in.message
-	if now := l.node.Replica.State(); ident.Term(m.GetTerm()) < now.Term && now.Leader != l.node.Identity.Member && in.refetch == nil {
-		// Another leader has been elected in the meantime, and raft would drop the snapshot because
-		// of its old term. But what was committed before is also in the new leader's log, so the
-		// snapshot is as good as one from that leader. Present it as such.
-		if now.Leader == 0 {
-			l.earlySnapshots = append(l.earlySnapshots, in)
-			return nil
-		}
-		m = proto.Clone(m).(*raftpb.Message)
-		m.Term, m.From = new(uint64(now.Term)), new(uint64(now.Leader))
+// Declined is called when raft has not accepted a complete snapshot. It removes the store, unless this member has asked
+// for the snapshot. It then reports that the caller must still Claim and adopt it.
+func (r *Receiver) Declined(in *Incoming) (adopt bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.mu.complete[in.At] != in {
+		return false
 	}
-	if err := l.receiveRaft(m); err != nil {
-		return err
+	if in.refetch != nil {
+		return true
 	}
-	if err := l.dispatch(); err != nil {
-		return err
+	delete(r.mu.complete, in.At)
+	r.c.Logger.Info("a snapshot was not needed any more", zap.Uint64("index", uint64(in.At.Index)))
+	in.drop()
+	return false
+}
+
+// Claim removes and returns a complete snapshot that is about to be adopted. The error is ErrStopping.
+func (r *Receiver) Claim(at ident.Position) (*Incoming, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	in := r.mu.complete[at]
+	delete(r.mu.complete, at)
+	if in == nil && r.mu.closed {
+		return nil, nodeerror.ErrStopping
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.mu.complete[in.at] != in || l.adopting == in.at {
-		return nil
+	invariant.Check(in != nil, "the snapshot at %v that is to be installed has not arrived", at)
+	return in, nil
+}
+
+// Requested reports whether this member has asked for the snapshot with Refetch.
+func (in *Incoming) Requested() bool { return in.refetch != nil }
+
+// Adopted is called when the store of a claimed snapshot is the current one.
+func (in *Incoming) Adopted() { in.refetch.finish(nil) }
+
+// Reject removes the store of a claimed snapshot that cannot be adopted.
+func (in *Incoming) Reject(why error) {
+	in.refetch.finish(why)
+	in.drop()
+}
+
+// close ends the transfer that is under way, and refuses new ones.
+func (r *Receiver) close() {
+	r.mu.Lock()
+	in := r.mu.arriving
+	r.mu.closed, r.mu.arriving = true, nil
+	r.mu.Unlock()
+	if in != nil {
+		in.end(nodeerror.ErrStopped)
 	}
-	if in.refetch == nil {
-		delete(s.mu.complete, in.at)
-		n.Logger.Info("a snapshot was not needed any more", zap.Uint64("index", uint64(in.at.Index)))
-		in.drop()
-		return nil
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, in := range r.mu.complete {
+		_ = CloseStore(in.Machine) // the next start removes it
 	}
-	n.writer.tasks.Put(func() error { return n.writer.adoptFetched(in) })
-	return nil
+	clear(r.mu.complete)
+}
+
+// PositionOf returns the position of a snapshot.
+func PositionOf(meta *raftpb.SnapshotMetadata) ident.Position {
+	return ident.Position{Index: ident.Index(meta.GetIndex()), Term: ident.Term(meta.GetTerm())}
 }

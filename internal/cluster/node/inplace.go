@@ -7,8 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"go.uber.org/zap"
-
+	"holdfast/internal/cluster/nodeerror"
 	"holdfast/internal/lib/clock"
 	"holdfast/internal/state/machine"
 	"holdfast/internal/storage/store"
@@ -35,74 +34,40 @@ const (
 
 // RefetchInPlace is Refetch for a member in quarantine whose disk has no room for a second store. It first deletes the
 // member's keys for good, even if it then fails. cause is that of the quarantine.
-func (s *Snapshots) RefetchInPlace(ctx context.Context, cause string) error {
-	n := s.node
-	var old string
-	err := n.writer.do(func() (err error) {
-		old, err = n.writer.installPlaceholder(cause)
-		return err
-	})
+func (r *Receiver) RefetchInPlace(ctx context.Context, cause string) error {
+	old, err := r.c.InstallPlaceholder(cause)
 	if err == nil {
-		err = n.stores.awaitRemoval(ctx, old)
+		err = r.c.Stores.awaitRemoval(ctx, old)
 	}
 	if err != nil {
 		return fmt.Errorf("%w: remove the wrong store to make room: %w", ErrRefetch, err)
 	}
 	for attempt := 1; ; attempt++ {
-		err := s.refetch(ctx, true)
+		err := r.refetch(ctx, true)
 		if !errors.Is(err, errNotSent) || attempt == inPlaceAttempts {
 			return err
 		}
-		if err := clock.Sleep(ctx, n.Clock, inPlacePause); err != nil {
+		if err := clock.Sleep(ctx, r.c.Clock, inPlacePause); err != nil {
 			return err
 		}
 	}
 }
 
-// installPlaceholder replaces the store by a placeholder, and returns the name of the old one. It runs on the writer,
-// so no snapshot is adopted meanwhile.
-func (w *writer) installPlaceholder(cause string) (old string, err error) {
-	n := w.node
-	resume, err := n.applier.park()
-	if err != nil {
-		return "", err
-	}
-	defer resume()
-	name, placeholder, err := n.stores.createPlaceholder(n.Replica.Machine())
-	if err != nil {
-		return "", err
-	}
-	n.Trust.SetDiscarding(true)
-	err = n.Stores.Locked(func() error {
-		old = n.Stores.Dir.StoreName()
-		return n.Stores.Dir.SwitchToDamagedStore(name, cause)
-	})
-	if err != nil {
-		n.Fail(err) // only the next start can tell which store is current
-		return "", errors.Join(err, closeStore(placeholder))
-	}
-	w.replaceMachine(placeholder, old, true)
-	n.Logger.Warn("the disk has no room for a second store, so this member has deleted its wrong keys first",
-		zap.String("store", old))
-	return old, nil
-}
-
-// createPlaceholder creates and opens the placeholder for m, and returns the name of its directory.
-func (st *stores) createPlaceholder(m *machine.Machine) (name string, placeholder *machine.Machine, err error) {
-	n := st.node
+// CreatePlaceholder creates and opens the placeholder for m, and returns the name of its directory.
+func (st *SideStores) CreatePlaceholder(m *machine.Machine) (name string, placeholder *machine.Machine, err error) {
 	var path string
-	err = n.Stores.Locked(func() (err error) {
-		name, path, err = n.Stores.Dir.NextStoreDir()
+	err = st.dir.Locked(func() (err error) {
+		name, path, err = st.dir.Dir.NextStoreDir()
 		return err
 	})
 	if err != nil {
 		return "", nil, err
 	}
-	if err = store.Create(n.FS, path, n.Identity, m.Placeholder); err == nil {
+	if err = store.Create(st.fs, path, st.c.Identity, m.Placeholder); err == nil {
 		placeholder, err = st.open(path)
 	}
 	if err != nil {
-		st.retire(name, nil)
+		st.Retire(name, nil)
 		return "", nil, err
 	}
 	// They show whether a snapshot continues what this member has committed (replica.R6).
@@ -111,27 +76,27 @@ func (st *stores) createPlaceholder(m *machine.Machine) (name string, placeholde
 		err = placeholder.DB().AddTermBounds(terms)
 	}
 	if err != nil {
-		st.retire(name, placeholder)
+		st.Retire(name, placeholder)
 		return "", nil, err
 	}
 	return name, placeholder, nil
 }
 
 // awaitRemoval waits until the directory of a retired store is gone.
-func (st *stores) awaitRemoval(ctx context.Context, name string) error {
+func (st *SideStores) awaitRemoval(ctx context.Context, name string) error {
 	for {
 		var names []string
-		err := st.node.Stores.Locked(func() (err error) {
-			names, err = st.node.Stores.Dir.StoreNames()
+		err := st.dir.Locked(func() (err error) {
+			names, err = st.dir.Dir.StoreNames()
 			return err
 		})
 		if err != nil || !slices.Contains(names, name) {
 			return err
 		}
-		if st.node.life.Err() != nil {
-			return ErrStopped
+		if st.c.Life.Err() != nil {
+			return nodeerror.ErrStopped
 		}
-		if err := clock.Sleep(ctx, st.node.Clock, inPlacePause); err != nil {
+		if err := clock.Sleep(ctx, st.c.Clock, inPlacePause); err != nil {
 			return err
 		}
 	}

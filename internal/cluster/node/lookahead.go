@@ -39,14 +39,14 @@ func (a *lookahead) run() {
 	defer timer.Stop()
 	var before ident.Index // the commit index at the last check
 	for await(n, a.wake) {
-		for n.queue.hasRenewals() {
+		for n.queue.HasRenewals() {
 			timer.Reset(lookaheadInterval)
 			if !await(n, timer.C()) {
 				return
 			}
 			committed := ident.Index(a.committed.Load())
 			if n.applied.Load().Position.Index < before {
-				for a.answerRenewals(committed) && n.queue.hasRenewals() {
+				for a.answerRenewals(committed) && n.queue.HasRenewals() {
 				}
 			}
 			before = committed
@@ -68,7 +68,7 @@ func (a *lookahead) answerRenewals(committed ident.Index) (more bool) {
 	}
 	replies, more := n.Replica.LookAhead(a.mu.read, committed)
 	a.mu.Unlock()
-	n.queue.deliver(replies)
+	n.queue.Deliver(replies)
 	return more
 }
 

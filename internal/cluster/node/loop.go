@@ -43,7 +43,7 @@ type loopState struct {
 	node           *Node
 	state          replica.State
 	postponed      *replica.Append   // a new commit index that waits for the next append or tick
-	batch          []*proposal       // the proposals of the entry being packed, or of the forward
+	batch          []*Proposal       // the proposals of the entry being packed, or of the forward
 	entry          []byte            // reused memory for that entry
 	forwardedBatch []command.Command // commands of other members in the same entry
 	finished       []replica.Work
@@ -77,8 +77,8 @@ type loopState struct {
 	elections     electionEvents
 	failing       bool // nothing is appended or applied any more; see transferAfterFailure
 
-	adopting       ident.Position      // position of the last snapshot that raft accepted
-	earlySnapshots []*incomingSnapshot // complete snapshots of an older term that wait until the new leader is known
+	adopting       ident.Position // position of the last snapshot that raft accepted
+	earlySnapshots []*Incoming    // complete snapshots of an older term that wait until the new leader is known
 
 	stopAt    time.Duration // when the member stops because it was removed; 0 if it was not
 	stopCause error         // the reason
@@ -146,7 +146,7 @@ func (l *loopState) tick() {
 	l.node.Leases().SetTime(l.elapsed())
 	if len(l.earlySnapshots) > 0 && l.state.Leader != 0 {
 		for _, in := range l.earlySnapshots {
-			l.node.runOnLoop(in.offerToRaft)
+			l.node.runOnLoop(func(l *loopState) error { return l.offerToRaft(in) })
 		}
 		l.earlySnapshots = nil
 	}
@@ -156,9 +156,9 @@ func (l *loopState) tick() {
 	if l.canReadIndex() {
 		l.node.metrics.readsSlow.Add(float64(l.node.reads.retry(l.node.now(), readRetry, l.node.Replica.ReadIndex)))
 	}
-	l.node.queue.tickTurns(now)
+	l.node.queue.TickTurns(now)
 	if l.node.extraTime() <= 0 {
-		l.node.metrics.proposalsFailed.Add(float64(l.node.queue.expire(l.node.now(), l.timeoutError)))
+		l.node.metrics.proposalsFailed.Add(float64(l.node.queue.Expire(l.node.now(), l.timeoutError)))
 	}
 }
 
@@ -270,7 +270,7 @@ func (l *loopState) canReadIndex() bool {
 
 // propose puts waiting commands into the log if this member leads. Otherwise it forwards them to the leader.
 func (l *loopState) propose() error {
-	l.node.queue.admit()
+	l.node.queue.Admit()
 	if l.state.Role != raft.StateLeader {
 		l.forward()
 		return l.proposeMemberChanges()
@@ -287,7 +287,7 @@ func (l *loopState) propose() error {
 // pack puts the waiting commands into entries, up to about packBytes each, for as long as the pacer allows it.
 func (l *loopState) pack() error {
 	for {
-		count, bytes := l.node.queue.waiting()
+		count, bytes := l.node.queue.Waiting()
 		if count+l.forwarded.count == 0 {
 			return l.logTime()
 		}
@@ -300,7 +300,7 @@ func (l *loopState) pack() error {
 			lanes++
 		}
 		term := l.state.Term
-		l.batch = l.node.queue.take(l.batch[:0], packBytes/max(lanes, 1), term)
+		l.batch = l.node.queue.Take(l.batch[:0], packBytes/max(lanes, 1), term)
 		l.batch = l.extractMemberChanges(l.batch, term)
 		l.forwardedBatch = l.forwarded.take(l.forwardedBatch[:0], packBytes/max(lanes, 1))
 		if len(l.batch)+len(l.forwardedBatch) == 0 {
@@ -331,7 +331,7 @@ func (l *loopState) pack() error {
 func (l *loopState) handleDropped(term ident.Term) {
 	dropped := slices.Clone(l.forwardedBatch)
 	for _, p := range l.batch {
-		dropped = append(dropped, p.command)
+		dropped = append(dropped, p.Command)
 	}
 	for len(dropped) > 0 {
 		from, n := dropped[0].Origin.Member, 1
@@ -354,10 +354,10 @@ func (l *loopState) dropReason() rejectReason {
 }
 
 // encode builds the entry. The result is valid until the next call.
-func (l *loopState) encode(batch []*proposal, forwarded []command.Command) []byte {
+func (l *loopState) encode(batch []*Proposal, forwarded []command.Command) []byte {
 	size := command.EntryHeaderBytes
 	for _, p := range batch {
-		size += command.CommandBytes(&p.command)
+		size += command.CommandBytes(&p.Command)
 	}
 	for i := range forwarded {
 		size += command.CommandBytes(&forwarded[i])
@@ -370,7 +370,7 @@ func (l *loopState) encode(batch []*proposal, forwarded []command.Command) []byt
 		data = encoder.AppendCommand(data, &forwarded[i])
 	}
 	for _, p := range batch {
-		data = encoder.AppendCommand(data, &p.command)
+		data = encoder.AppendCommand(data, &p.Command)
 	}
 	if size > packBytes {
 		l.entry = nil // such entries are rare
@@ -418,13 +418,13 @@ func (l *loopState) dispatch() error {
 		}
 		switch w := w.(type) {
 		case *replica.Append:
-			if w.Postponable() && l.state.SoleVoter && l.pacer.mayPostponeCommit(l.node.queue.pending()) {
+			if w.Postponable() && l.state.SoleVoter && l.pacer.mayPostponeCommit(l.node.queue.Pending()) {
 				l.postponed = w
 				l.publishCommitIndex(w) // a sole voter commits only what its log has
 				continue
 			}
 			if at := w.Snapshot.GetMetadata(); at != nil {
-				l.adopting = positionOf(at)
+				l.adopting = PositionOf(at)
 			}
 			l.queueAppend(w)
 		case *replica.Apply:

@@ -6,87 +6,128 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.uber.org/zap"
 
+	"holdfast/internal/cluster/space"
 	"holdfast/internal/lib/clock"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/throttle"
 	"holdfast/internal/lib/wakeup"
+	"holdfast/internal/state/machine"
 	"holdfast/internal/state/mvcc"
 	"holdfast/internal/storage/store"
 )
 
-// maintenance is the background work on one store, which it holds. It runs beside the applier, and ends with the
-// context of the store. The sweeper deletes the versions that compactions have made invisible. The reclaimer frees
-// their disk space, and the space meter sets the pace of both; see reclaim.go. The indexer fills the index of keys.
-// A store that does not know the sizes of its keys has them counted once.
-type maintenance struct {
-	*Handle
-	node *Node
+// JobsConfig is what the jobs need from their member.
+type JobsConfig struct {
+	Clock   clock.Clock
+	Logger  *zap.Logger
+	Writers *throttle.Writers // the jobs pause while writers wait
+
+	SweepPause time.Duration // between two steps of a sweep; 0 means defaultSweepPause
+	// Sweeping is called when a sweep begins. The function that it returns is called when the sweep ends. May be nil.
+	Sweeping func() func()
+
+	Space      func() space.Verdict
+	CheckSpace func()      // has the verdict's facts measured again
+	Damaged    func() bool // the store must not be read
+	// PauseApplier returns when the caller is the only one that writes to the store.
+	PauseApplier func() (resume func(), err error)
+	// Supervise calls run, and stops the member if that fails or panics.
+	Supervise func(name string, run func() error)
+}
+
+// Jobs is the background work on one store. Any goroutine may call its methods, except Applied.
+type Jobs struct {
+	c       JobsConfig
+	ctx     context.Context // see NewJobs
+	db      *store.DB
+	kv      *mvcc.Store
+	machine *machine.Machine
+
+	wakeSweeper, wakeMeter, wakeReclaimer, wakeIndexer chan struct{}
+
+	turn      chan struct{}  // holds a token while a sweep or a purge deletes or rewrites versions
+	compacted ident.Revision // when the sweeper was last woken; belongs to the applier
+	swept     atomic.Pointer[sweepProgress]
+
+	garbage    atomic.Pointer[space.Garbage] // the space meter's last result
+	reclaiming atomic.Bool                   // the reclaimer is at work
+	budget     timeBudget                    // only the reclaimer uses it
+
+	// The free disk space for which the sweeper and the reclaimer wait, or 0; see noroom.go.
+	sweepNeeds, reclaimNeeds atomic.Uint64
+	noRoomPause              time.Duration // only the reclaimer uses it
 }
 
 // defaultSweepPause is the pause between two steps of a sweep if --compaction-sleep-interval is 0.
 const defaultSweepPause = 10 * time.Millisecond
 
-// runMaintenance runs the background jobs of the current store: deleting
-// compacted versions, freeing their disk space, and indexing keys. When a
-// snapshot replaces the store, it starts them again on the new one.
-func runMaintenance(n *Node) {
-	for n.life.Err() == nil {
-		h, err := n.Hold()
-		if err != nil {
-			return
-		}
-		m := maintenance{h, n}
-		h.KV.Retain(mvcc.ForArchive, ident.Revision(n.archived.Load()))
-		var jobs sync.WaitGroup
-		jobs.Go(func() { m.repeat("sweeper", "delete compacted versions", h.wakeSweeper, m.sweep) })
-		jobs.Go(func() { m.repeat("space meter", "measure the garbage of the store", h.wakeMeter, m.watchSpace) })
-		jobs.Go(func() { m.repeat("reclaimer", "free the space of compacted versions", h.wakeReclaimer, m.reclaim) })
-		jobs.Go(func() { m.repeat("indexer", "read all keys for their index", h.wakeIndexer, m.index) })
-		once := make(chan struct{}, 1)
-		wakeup.Signal(once)
-		jobs.Go(func() { m.repeat("key counter", "count the sizes of the keys", once, m.countKeys) })
-		<-h.ctx.Done()
-		jobs.Wait()
-		h.Release()
+// NewJobs returns the jobs for the store of j. ctx must end with store.ErrReplaced when the store is replaced, and with
+// ErrStopped when the node stops.
+func NewJobs(ctx context.Context, c JobsConfig, m *machine.Machine) *Jobs {
+	token := func() chan struct{} { return make(chan struct{}, 1) }
+	j := &Jobs{
+		c: c, ctx: ctx, db: m.DB(), kv: m.KV(), machine: m, turn: token(),
+		wakeSweeper: token(), wakeMeter: token(), wakeReclaimer: token(), wakeIndexer: token(),
 	}
+	j.garbage.Store(new(space.Garbage))
+	j.compacted = j.kv.Compacted()
+	j.swept.Store(&sweepProgress{next: make(chan struct{})})
+	wakeup.Signal(j.wakeSweeper) // an earlier compaction may be unfinished
+	wakeup.Signal(j.wakeMeter)
+	return j
+}
+
+// Run runs the jobs until the context of the store ends. The caller keeps the store open until then.
+func (j *Jobs) Run() {
+	var jobs sync.WaitGroup
+	jobs.Go(func() { j.repeat("sweeper", "delete compacted versions", j.wakeSweeper, j.sweep) })
+	jobs.Go(func() { j.repeat("space meter", "measure the garbage of the store", j.wakeMeter, j.watchSpace) })
+	jobs.Go(func() { j.repeat("reclaimer", "free the space of compacted versions", j.wakeReclaimer, j.reclaim) })
+	jobs.Go(func() { j.repeat("indexer", "read all keys for their index", j.wakeIndexer, j.index) })
+	once := make(chan struct{}, 1)
+	wakeup.Signal(once)
+	jobs.Go(func() { j.repeat("key counter", "count the sizes of the keys", once, j.countKeys) })
+	<-j.ctx.Done()
+	jobs.Wait()
 }
 
 // repeat runs a job after each wake-up. A failure of the job stops the member.
-func (m maintenance) repeat(name, doing string, wake <-chan struct{}, job func() error) {
-	defer m.node.Recover(name)
-	for {
-		select {
-		case <-m.ctx.Done():
-			return
-		case <-wake:
+func (j *Jobs) repeat(name, doing string, wake <-chan struct{}, job func() error) {
+	j.c.Supervise(name, func() error {
+		for {
+			select {
+			case <-j.ctx.Done():
+				return nil
+			case <-wake:
+			}
+			if err := job(); err != nil && j.ctx.Err() == nil {
+				return fmt.Errorf("%s: %w", doing, err)
+			}
 		}
-		if err := job(); err != nil && m.ctx.Err() == nil {
-			m.node.Fail(fmt.Errorf("%s: %w", doing, err))
-			return
-		}
-	}
+	})
 }
 
-// wakeMaintenance wakes the jobs that have work after a batch. The applier calls it with every batch.
-func (h *Handle) wakeMaintenance() {
-	if compacted := h.KV.Compacted(); compacted > h.compacted {
-		h.compacted = compacted
-		wakeup.Signal(h.wakeSweeper)
+// Applied wakes the jobs that have work after a batch. The applier calls it with every batch.
+func (j *Jobs) Applied() {
+	if compacted := j.kv.Compacted(); compacted > j.compacted {
+		j.compacted = compacted
+		wakeup.Signal(j.wakeSweeper)
 	}
-	if h.KV.NeedsIndexing() {
-		wakeup.Signal(h.wakeIndexer)
+	if j.kv.NeedsIndexing() {
+		wakeup.Signal(j.wakeIndexer)
 	}
 }
 
 // inTurn calls do while no other sweep or purge deletes or rewrites versions.
-func (h *Handle) inTurn(ctx context.Context, do func() error) error {
+func (j *Jobs) inTurn(ctx context.Context, do func() error) error {
 	select {
-	case h.turn <- struct{}{}:
-		defer func() { <-h.turn }()
+	case j.turn <- struct{}{}:
+		defer func() { <-j.turn }()
 		return do()
 	case <-ctx.Done():
 		return ctx.Err()
@@ -100,68 +141,67 @@ type sweepProgress struct {
 }
 
 // sweep deletes everything that compactions up to now have made invisible.
-func (m maintenance) sweep() error {
-	n := m.node
-	if n.Damaged() {
+func (j *Jobs) sweep() error {
+	if j.c.Damaged() {
 		return nil // the store that replaces this one has its own sweeper
 	}
-	if n.Sweeping != nil && m.KV.Compacted() > 0 { // a new member has nothing to delete
-		defer n.Sweeping()()
+	if j.c.Sweeping != nil && j.kv.Compacted() > 0 { // a new member has nothing to delete
+		defer j.c.Sweeping()()
 	}
-	started, goal := n.now(), m.KV.Compacted()
-	if err := m.inTurn(m.ctx, m.deleteVersions); err != nil {
+	started, goal := j.c.Clock.Now(), j.kv.Compacted()
+	if err := j.inTurn(j.ctx, j.deleteVersions); err != nil {
 		return err
 	}
 	// The rest stays until the archive, the continuous backup, has copied it.
-	swept, before := min(goal, m.KV.DeletedRevision()), m.swept.Load()
-	m.swept.Store(&sweepProgress{max(swept, before.revision), make(chan struct{})})
+	swept, before := min(goal, j.kv.DeletedRevision()), j.swept.Load()
+	j.swept.Store(&sweepProgress{max(swept, before.revision), make(chan struct{})})
 	close(before.next)
-	wakeup.Signal(m.wakeMeter)
+	wakeup.Signal(j.wakeMeter)
 	if goal > 0 && swept == goal {
-		n.Logger.Info("finished scheduled compaction", zap.Int64("compact-revision", int64(goal)), zap.Duration("took", n.now()-started))
+		j.c.Logger.Info("finished scheduled compaction",
+			zap.Int64("compact-revision", int64(goal)), zap.Duration("took", j.c.Clock.Now()-started))
 	}
 	return nil
 }
 
 // deleteVersions deletes the invisible versions, either all at once or in small steps with pauses.
-func (m maintenance) deleteVersions() error {
-	n := m.node
-	work := n.Writers.UrgentWork(throttle.Maintenance, m.urgency)
-	rest := func() { work.Pause(m.ctx) }
+func (j *Jobs) deleteVersions() error {
+	work := j.c.Writers.UrgentWork(throttle.Maintenance, j.urgency)
+	rest := func() { work.Pause(j.ctx) }
 	// Rewrite and Prune may do all of the work, a part or nothing. CompactStep does the rest.
-	_, err := m.KV.Rewrite(rest, n.applier.park)
+	_, err := j.kv.Rewrite(rest, j.c.PauseApplier)
 	if err == nil {
-		_, err = m.KV.Prune(m.ctx, rest)
+		_, err = j.kv.Prune(j.ctx, rest)
 	}
-	if errors.Is(err, mvcc.ErrNotPruned) && m.ctx.Err() == nil {
-		n.Logger.Warn("compacted versions are deleted one by one", zap.Error(err))
+	if errors.Is(err, mvcc.ErrNotPruned) && j.ctx.Err() == nil {
+		j.c.Logger.Warn("compacted versions are deleted one by one", zap.Error(err))
 		err = nil
 	}
 	for err == nil {
 		work.Begin()
 		done := false
-		if err = m.KV.MakeRoom(m.ctx); err == nil {
-			done, err = m.KV.CompactStep(rest)
+		if err = j.kv.MakeRoom(j.ctx); err == nil {
+			done, err = j.kv.CompactStep(rest)
 		}
-		m.noteRoom(&m.sweepNeeds, err)
+		j.noteRoom(&j.sweepNeeds, err)
 		switch {
 		case errors.Is(err, store.ErrNoRoom):
-			err = clock.Sleep(m.ctx, n.Clock, flushCheckInterval)
+			err = clock.Sleep(j.ctx, j.c.Clock, minNoRoomPause)
 		case err != nil:
 		case done:
 			return nil
 		default:
-			err = clock.Sleep(m.ctx, n.Clock, m.shorten(cmp.Or(n.Settings.CompactionSleepInterval, defaultSweepPause)))
+			err = clock.Sleep(j.ctx, j.c.Clock, j.shorten(cmp.Or(j.c.SweepPause, defaultSweepPause)))
 		}
 	}
 	return err
 }
 
-// WaitCompacted returns when this member has deleted everything that the compaction at revision made invisible.
-func (n *Node) WaitCompacted(ctx context.Context, revision ident.Revision) error {
+// AwaitSwept returns when everything that the compaction at revision made invisible is deleted. The errors are that of
+// ctx, and the cause of the end of the store's context.
+func (j *Jobs) AwaitSwept(ctx context.Context, revision ident.Revision) error {
 	for {
-		h := n.current.Load()
-		swept := h.swept.Load()
+		swept := j.swept.Load()
 		if revision <= swept.revision {
 			return nil
 		}
@@ -169,42 +209,47 @@ func (n *Node) WaitCompacted(ctx context.Context, revision ident.Revision) error
 		case <-swept.next:
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-h.ctx.Done():
-			if n.life.Err() != nil {
-				return ErrStopped
-			}
+		case <-j.ctx.Done():
+			return context.Cause(j.ctx)
 		}
+	}
+}
+
+// ResumeSweep wakes the sweeper if a reader has kept it from deleting all compacted versions.
+func (j *Jobs) ResumeSweep() {
+	if j.swept.Load().revision < j.kv.Compacted() {
+		wakeup.Signal(j.wakeSweeper)
 	}
 }
 
 // countKeys counts the sizes of the keys unless the store has them. Too little is set aside for deletions meanwhile, so
 // it hurries if the disk is short of space.
-func (m maintenance) countKeys() error {
-	if m.machine.KeyCount().Counted || m.node.Damaged() {
+func (j *Jobs) countKeys() error {
+	if j.machine.KeyCount().Counted || j.c.Damaged() {
 		return nil // the store that replaces a damaged one is counted
 	}
-	defer m.node.Space.requestCheck()
-	work := m.node.Writers.UrgentWork(throttle.Maintenance, m.urgency)
-	return m.machine.CountKeys(func() error {
-		work.Pause(m.ctx)
-		return m.ctx.Err()
+	defer j.c.CheckSpace()
+	work := j.c.Writers.UrgentWork(throttle.Maintenance, j.urgency)
+	return j.machine.CountKeys(func() error {
+		work.Pause(j.ctx)
+		return j.ctx.Err()
 	})
 }
 
 // index fills the index of keys, with pauses while writers wait. The applier creates that index when its searches
 // for old versions become too expensive.
-func (m maintenance) index() error {
-	if !m.KV.NeedsIndexing() {
+func (j *Jobs) index() error {
+	if !j.kv.NeedsIndexing() {
 		return nil
 	}
-	n := m.node
-	started, work := n.now(), n.Writers.Work(throttle.Maintenance)
-	keys, bytes, err := m.KV.IndexKeys(func() error {
-		work.Pause(m.ctx)
-		return m.ctx.Err()
+	started, work := j.c.Clock.Now(), j.c.Writers.Work(throttle.Maintenance)
+	keys, bytes, err := j.kv.IndexKeys(func() error {
+		work.Pause(j.ctx)
+		return j.ctx.Err()
 	})
 	if err == nil && keys > 0 {
-		n.Logger.Info("built the key index", zap.Int64("keys", keys), zap.Int64("bytes", bytes), zap.Duration("took", n.now()-started))
+		j.c.Logger.Info("built the key index",
+			zap.Int64("keys", keys), zap.Int64("bytes", bytes), zap.Duration("took", j.c.Clock.Now()-started))
 	}
 	return err
 }

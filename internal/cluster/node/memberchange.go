@@ -43,11 +43,11 @@ func (n *Node) ChangeMembersAsLeader(ctx context.Context, change command.MemberC
 var errConnectedAgain = errors.New("the member to remove is connected again")
 
 // dropLeaderChanges fails the changes of ChangeMembersAsLeader in a batch that is about to be forwarded, and returns the rest.
-func (l *loopState) dropLeaderChanges(batch []*proposal, term ident.Term) []*proposal {
-	return slices.DeleteFunc(batch, func(p *proposal) bool {
-		own := p.command.Kind == command.KindMemberChange && p.command.AuthRevision == command.ByLeader
+func (l *loopState) dropLeaderChanges(batch []*Proposal, term ident.Term) []*Proposal {
+	return slices.DeleteFunc(batch, func(p *Proposal) bool {
+		own := p.Command.Kind == command.KindMemberChange && p.Command.AuthRevision == command.ByLeader
 		if own {
-			l.node.queue.fail([]uint64{p.command.Origin.Sequence}, term, ErrNotLeader)
+			l.node.queue.Fail([]uint64{p.Command.Origin.Sequence}, term, ErrNotLeader)
 		}
 		return own
 	})
@@ -123,11 +123,11 @@ func (c *memberChanges) add(term ident.Term, cmd command.Command) {
 }
 
 // extractMemberChanges moves membership changes out of a batch. Such a change always has an entry of its own.
-func (l *loopState) extractMemberChanges(batch []*proposal, term ident.Term) []*proposal {
-	return slices.DeleteFunc(batch, func(p *proposal) bool {
-		change := p.command.Kind == command.KindMemberChange
+func (l *loopState) extractMemberChanges(batch []*Proposal, term ident.Term) []*Proposal {
+	return slices.DeleteFunc(batch, func(p *Proposal) bool {
+		change := p.Command.Kind == command.KindMemberChange
 		if change {
-			l.memberChanges.add(term, p.command)
+			l.memberChanges.add(term, p.Command)
 			l.node.loop.Signal()
 		}
 		return change

@@ -73,10 +73,10 @@ func newMetrics(r prometheus.Registerer) *metrics {
 // report reports the metrics that are read from the node when they are collected.
 func report(n *Node, r metric.Report) {
 	reportWatchers(n.hub.Counts(), r)
-	r.Gauge("etcd_server_proposals_pending", "Proposals of this member that are pending.", float64(n.queue.pending()))
+	r.Gauge("etcd_server_proposals_pending", "Proposals of this member that are pending.", float64(n.queue.Pending()))
 	r.Gauge("holdfast_writes_waiting", "Writes of this member's clients that wait for their turn to enter the log.",
-		float64(n.queue.waitingForTurn()))
-	r.Gauge("holdfast_snapshots_sending", "Members to which a snapshot is being sent.", float64(n.Snapshots.Sending()))
+		float64(n.queue.WaitingForTurn()))
+	r.Gauge("holdfast_snapshots_sending", "Members to which a snapshot is being sent.", float64(n.SnapshotsSending()))
 	r.Gauge("holdfast_leader_priority", "The --leader-priority of this member.", float64(n.Settings.LeaderPriority))
 	reportStorage(n, r)
 	n.monitor.reportMetrics(r)

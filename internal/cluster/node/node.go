@@ -10,7 +10,7 @@
 //	flusher  the disk: flushes the store so that the log can be truncated, and checks free space
 //
 // Other goroutines run in the background. The preparer creates the next segment of the log. Sweeper, reclaimer and
-// indexer belong to one store (maintenance). The goroutine "stores" sends snapshots and removes stores that were
+// indexer belong to one store (package maintenance). The goroutine "stores" sends snapshots and removes stores that were
 // replaced. The lookahead answers committed renewals of leases while the applier is behind. The monitor decides
 // the member's health, and the goroutine "successor" asks a voter that should lead whether it can. The counter
 // finds out which of the waiting writes scan only a few keys.
@@ -62,6 +62,7 @@ import (
 	"go.uber.org/zap"
 	"golang.org/x/sync/semaphore"
 
+	"holdfast/internal/cluster/nodeerror"
 	"holdfast/internal/cluster/replica"
 	"holdfast/internal/cluster/watch"
 	"holdfast/internal/config"
@@ -146,14 +147,13 @@ type Node struct {
 	Config
 
 	Peers      Peers
-	Snapshots  Snapshots
+	Snapshots  *Receiver
 	Space      Space
 	Trust      TrustState
-	Purger     Purger
 	TokenUses  TokenUses
 	AlarmCheck AlarmCheck
 
-	queue     *proposalQueue
+	queue     *Queue
 	reads     readQueue
 	inbox     inbox                                   // messages from other members
 	loopTasks mailbox.Mailbox[func(*loopState) error] // other tasks for the loop; see Node.runOnLoop
@@ -162,13 +162,16 @@ type Node struct {
 	flusher   flusher
 	applier   applier
 	lookahead lookahead
-	stores    stores
+	stores    *SideStores
+	sender    *Sender
 	time      timekeeper
 	monitor   monitor
 	hub       *watch.Hub
 	metrics   *metrics
 
-	limitReports limitReports
+	limited Reporter
+	purging *semaphore.Weighted // held during a purge
+	ids     atomic.Uint64       // see NewID
 
 	current  atomic.Pointer[Handle] // see Hold
 	archived atomic.Int64           // see KeepVersions
@@ -202,7 +205,7 @@ func New(c Config) *Node {
 		Config:     c,
 		TokenUses:  TokenUses{mailbox.New[*auth.Token]()},
 		AlarmCheck: make(AlarmCheck, 1),
-		queue:      newProposalQueue(int(s.MaxPendingRequests), int(s.MaxPendingBytes)),
+		purging:    semaphore.NewWeighted(1),
 		loop:       mailbox.New[replica.Work](),
 		loopTasks:  mailbox.New[func(*loopState) error](),
 		metrics:    newMetrics(c.Registerer),
@@ -211,10 +214,16 @@ func New(c Config) *Node {
 	}
 	n.life, n.endLife = context.WithCancelCause(context.Background())
 	n.stop = n.life.Done()
-	n.current.Store(newHandle(n.life, m))
+	n.current.Store(newHandle(n.life, n.jobsConfig(), m))
 	quota, _ := s.Quota()
 	n.Space = Space{node: n, Quota: quota, wanted: make(chan struct{}, 1)}
-	n.Purger = Purger{n, semaphore.NewWeighted(1)}
+	n.limited = Reporter{Member: c.Identity.Member, Now: n.now, Logger: c.Logger, Events: c.Events}
+	n.queue = NewQueue(QueueConfig{
+		Member: c.Identity.Member, Boot: c.Boot, Timeout: n.requestTimeout(),
+		MaxCount: int(s.MaxPendingRequests), MaxBytes: int(s.MaxPendingBytes),
+		Now: n.now, Load: n.applier.load, Corrupt: n.Corrupt, NoSpace: n.Space.refusesGrowth,
+		Limited: n.limited.Report, AskAllowance: n.askAllowance,
+	})
 	n.writer = writer{
 		node: n, queue: mailbox.New[*replica.Append](), tasks: mailbox.New[func() error](),
 		prepare: make(chan struct{}, 1),
@@ -224,17 +233,12 @@ func New(c Config) *Node {
 		lastIndex: m.Applied().Index, alarms: m.Alarms(),
 	}
 	n.lookahead = lookahead{node: n, wake: make(chan struct{}, 1)}
-	n.stores = stores{node: n, closing: mailbox.New[*retiredStore]()}
 	n.flusher.node, n.Peers.node, n.Trust.node = n, n, n
 	n.reads.init(c.Boot)
-	n.queue.init(c.Boot)
 	n.leaderChanged.init()
 	n.stateChanged.init()
 	n.monitor.init(n)
-	n.Snapshots.init(n)
-	if n.Stores != nil && n.Stores.Dir != nil {
-		n.stores.keepUnfinished(n.Stores.Dir.Unfinished())
-	}
+	n.initTransfers()
 	n.hub = watch.New(n.KV(), watch.Options{
 		ViewMaxAge: n.Settings.ViewMaxAge,
 		RingBytes:  s.WatchCacheBytes, RingMaxBytes: min(watch.DefaultRingGrowth*s.WatchCacheBytes, s.MemoryShare(16)),
@@ -242,8 +246,6 @@ func New(c Config) *Node {
 	})
 	n.applied.Store(new(m.State()))
 	publishStatus(n, n.Replica.State())
-	n.queue.corrupt, n.queue.now, n.queue.limited = n.Corrupt, n.now, n.reportLimited
-	n.queue.noSpace, n.queue.askAllowance, n.queue.load = n.Space.refusesGrowth, n.askAllowance, n.applier.load
 	n.Trust.mu.corrupt = make(chan struct{})
 	n.Space.small.ranOut.Store(c.NoSpaceFile.Exists)
 	n.Space.small.kept = c.NoSpaceFile.Exists
@@ -266,28 +268,21 @@ func (n *Node) Run(ctx context.Context) error {
 	running, end := context.WithCancel(ctx)
 	defer end()
 	n.Peers.updateTransport()
-	start := func(name string, run func() error) {
-		group.Go(func() {
-			defer n.Recover(name)
-			if err := run(); err != nil {
-				n.Fail(err)
-			}
-		})
-	}
+	start := func(name string, run func() error) { group.Go(func() { n.supervise(name, run) }) }
 	start("loop", func() error { return runLoop(n) })
 	start("writer", n.writer.run)
 	start("applier", n.applier.run)
 	start("flusher", n.flusher.run)
 	start("watchers", func() error { return n.hub.Run(running) }) // those that lag; the applier serves the others
 	for name, run := range map[string]func(){
-		"maintenance": func() { runMaintenance(n) },
-		"counter":     func() { runCounter(n) },
+		"maintenance": n.runMaintenance,
+		"counter":     func() { n.queue.RunCounter(n.stop, n.scanSize, n.loop.Signal) },
 		"lookahead":   n.lookahead.run,
 		"preparer":    n.writer.runPreparer,
 		"checker":     func() { n.Checker.Run(running) },
 		"monitor":     n.monitor.run,
 		"successor":   func() { n.monitor.askSuccessors(running) },
-		"stores":      n.stores.run,
+		"stores":      func() { Run(n.sender, n.Snapshots) },
 	} {
 		start(name, func() error {
 			run()
@@ -303,11 +298,19 @@ func (n *Node) Run(ctx context.Context) error {
 	}
 	n.endLife(ErrStopped)
 	end()
-	n.queue.close(ErrStopped)
+	n.queue.Close(ErrStopped)
 	n.reads.close(ErrStopped)
 	group.Wait()
-	n.stores.closeRetired()
+	n.stores.CloseRetired()
 	return n.Status().Failed
+}
+
+// supervise calls run, and stops the node if that fails or panics.
+func (n *Node) supervise(name string, run func() error) {
+	defer n.Recover(name)
+	if err := run(); err != nil {
+		n.Fail(err)
+	}
 }
 
 // Recover turns a panic of a goroutine into a failure of the node. A stopped member is better than a wrong one, and the
@@ -331,12 +334,12 @@ func (n *Node) Recover(name string) {
 
 // Fail stops the node because of err. Only the first call has an effect. Nothing is acknowledged after it.
 func (n *Node) Fail(err error) {
-	if errors.Is(err, errStopping) {
+	if errors.Is(err, nodeerror.ErrStopping) {
 		return
 	}
 	n.once.Do(func() {
 		n.cause = n.Checker.Advise(err)
-		n.queue.close(ErrStopped)
+		n.queue.Close(ErrStopped)
 		close(n.failed)
 		n.endLife(ErrStopped)
 	})

@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"holdfast/internal/lib/ident"
@@ -68,8 +67,8 @@ func (n *Node) Propose(ctx context.Context, c command.Command) (machine.Reply, e
 	if err != nil {
 		return machine.Reply{}, err
 	}
-	reply, err := n.queue.wait(ctx, p)
-	if err == nil && n.Corrupt() && !isInternal(&c) {
+	reply, err := n.queue.Wait(ctx, p)
+	if err == nil && n.Corrupt() && !IsInternal(&c) {
 		// The reply comes from a state that was found to be wrong in the meantime.
 		return machine.Reply{}, ErrCorrupt
 	}
@@ -100,20 +99,12 @@ func (n *Node) proposeWithinAllowance(caller Caller, c command.Command) {
 	}
 }
 
-// askAllowance takes the writes that have left the queue because space ran out before their turn. Those that the
-// allowance accepts wait for a turn again, with their old deadline. None has been in the log, so none is applied twice.
-func (n *Node) askAllowance(writes []*proposal) {
+// askAllowance asks the allowance about the writes that have left the queue because space ran out before their turn.
+func (n *Node) askAllowance(writes []*Proposal) {
 	defer n.Recover("allowance")
 	n.Space.announce()
 	for _, p := range writes {
-		err := n.Space.allow(&p.command)
-		if err == nil {
-			p.allowed, p.started = true, n.now()
-			_, err = n.queue.add(p)
-		}
-		if err != nil {
-			n.queue.failAll([]*proposal{p}, err)
-		}
+		n.queue.Readmit(p, n.Space.allow(&p.Command))
 	}
 	n.loop.Signal()
 }
@@ -121,24 +112,16 @@ func (n *Node) askAllowance(writes []*proposal) {
 // enqueue puts a command into the queue with its origin and deadline, and wakes the loop. It refuses a client's command
 // that is too large, or any while the state is not trusted. caller is nil if the proposer blocks for the reply.
 // allowed says that the allowance has counted the command.
-func (n *Node) enqueue(c command.Command, caller Caller, allowed bool) (*proposal, error) {
-	if n.Corrupt() && !isInternal(&c) {
+func (n *Node) enqueue(c command.Command, caller Caller, allowed bool) (*Proposal, error) {
+	if n.Corrupt() && !IsInternal(&c) {
 		return nil, ErrCorrupt
 	}
-	if len(c.Payload) > int(n.Settings.MaxRequestBytes) && !isPriority(&c) { // the limit is for commands of clients
+	// The limit is for commands of clients.
+	if len(c.Payload) > int(n.Settings.MaxRequestBytes) && !IsPriority(&c) {
 		return nil, ErrRequestTooLarge
 	}
-	c.Origin = command.Origin{Member: n.Identity.Member, Boot: n.Boot}
-	p := n.queue.pool.Get().(*proposal)
-	p.command, p.caller, p.allowed = c, caller, allowed
-	p.started = n.now()
-	p.deadline = p.started + n.requestTimeout()
-	first, err := n.queue.add(p)
+	p, first, err := n.queue.Propose(c, caller, allowed)
 	if err != nil {
-		if errors.Is(err, ErrTooManyRequests) {
-			n.reportLimited(refusedForMemory, c.User, c.Demand)
-		}
-		n.queue.recycle(p)
 		return nil, err
 	}
 	if first {
@@ -148,4 +131,9 @@ func (n *Node) enqueue(c command.Command, caller Caller, allowed bool) (*proposa
 		wakeup.Signal(n.lookahead.wake)
 	}
 	return p, nil
+}
+
+// scanSize is the admission.ScanSize of the current store.
+func (n *Node) scanSize(iv command.Interval, enough func(records, bytes int) bool) (records, bytes int, err error) {
+	return n.KV().ScanSize(iv, enough)
 }

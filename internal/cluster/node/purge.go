@@ -4,12 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"go.uber.org/zap"
-	"golang.org/x/sync/semaphore"
 
+	"holdfast/internal/cluster/nodeerror"
+	"holdfast/internal/cluster/replica"
 	"holdfast/internal/lib/clock"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/throttle"
@@ -34,8 +34,8 @@ var errPurgeRefused = errors.New("the store of this member is being replaced; pu
 
 // purge is one call of Purge.
 type purge struct {
-	*Handle
-	node   *Node
+	*Jobs
+	o      PurgeOptions
 	ctx    context.Context // ends with that of the caller, and with that of the store
 	doing  string          // the current step, for errors
 	result Purged
@@ -49,59 +49,61 @@ const (
 	purgeFollowerTimeout = 10 * time.Second
 )
 
-// Purger runs the purges of a member, one at a time.
-type Purger struct {
-	node    *Node
-	running *semaphore.Weighted
+// PurgeOptions is what a purge needs besides the store.
+type PurgeOptions struct {
+	Reserve uint64      // --min-free-bytes
+	Corrupt func() bool // the member's state is not trusted
+
+	// BeginLog and ContinueLog run wal.Log.BeginPurge and ContinuePurge on the goroutine that owns the log.
+	BeginLog    func() error
+	ContinueLog func(through ident.Index) (done bool, err error)
+	// Truncatable returns the index up to which the member no longer needs the log, if the store has flushed durable.
+	Truncatable func(durable ident.Index) ident.Index
+	Applied     func() store.Applied
+	Followers   func() []replica.Follower
+
+	// RemoveOtherStores has the stores of snapshots removed, and reports whether they are gone.
+	RemoveOtherStores func() (done bool, err error)
 }
 
 // Purge removes the values of compacted versions from all files of this member's store and log.
 // The member serves meanwhile. A purge that is interrupted loses nothing, and must be repeated. The
-// errors are store.ErrNoRoom, errPurgeRefused, those of ReadIndex and ctx, and failures of the disk.
-func (r Purger) Purge(ctx context.Context) (Purged, error) {
-	n := r.node
-	// A member that lags would otherwise purge before it has applied the compaction.
-	if err := n.ReadIndex(ctx); err != nil {
-		return Purged{}, err
-	}
-	if err := r.running.Acquire(ctx, 1); err != nil {
-		return Purged{}, fmt.Errorf("wait for another purge: %w", err)
-	}
-	defer r.running.Release(1)
-	h, err := n.Hold()
-	if err != nil {
-		return Purged{}, err
-	}
-	defer h.Release()
+// caller keeps the store open, and runs one purge at a time. The errors are store.ErrNoRoom, errPurgeRefused,
+// ErrStopped, that of ctx, and failures of the disk.
+func (j *Jobs) Purge(ctx context.Context, o PurgeOptions) (Purged, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(h.ctx, cancel)()
-	p, started := purge{Handle: h, node: n, ctx: ctx}, n.now()
-	switch err = p.run(); {
+	defer context.AfterFunc(j.ctx, cancel)()
+	p, started := purge{Jobs: j, o: o, ctx: ctx}, j.c.Clock.Now()
+	err := p.run()
+	switch ended := context.Cause(j.ctx); {
 	case err == nil:
-		n.Logger.Info("purged compacted versions from the store and the log", zap.Int64("compact-revision", int64(p.result.Compacted)), zap.Duration("took", n.now()-started))
+		j.c.Logger.Info("purged compacted versions from the store and the log",
+			zap.Int64("compact-revision", int64(p.result.Compacted)), zap.Duration("took", j.c.Clock.Now()-started))
 		return p.result, nil
-	case n.life.Err() != nil || errors.Is(err, errStopping):
-		err = ErrStopped
-	case h.Err() != nil || errors.Is(err, errPurgeRefused):
+	case errors.Is(ended, nodeerror.ErrStopped) || errors.Is(err, nodeerror.ErrStopping):
+		err = nodeerror.ErrStopped
+	case ended != nil || errors.Is(err, errPurgeRefused):
 		err = errPurgeRefused
 	default:
 		err = fmt.Errorf("%s: %w", p.doing, err)
 	}
-	n.Logger.Warn("a purge was not finished", zap.Error(err))
+	j.c.Logger.Warn("a purge was not finished", zap.Error(err))
 	return p.result, err
 }
 
 // run removes compacted values from all files of the member, step by step. p.doing names the step for errors.
 func (p *purge) run() error {
-	n, db, kv := p.node, p.DB, p.KV
+	db, kv := p.db, p.kv
 	p.result.Before, p.result.Compacted = int64(db.Usage()), kv.Compacted()
 	for _, step := range []struct {
 		doing string
 		do    func() error
 	}{
 		{"check the member", p.wait},
-		{"wait for the compaction, which waits for the archive if there is one", func() error { return n.WaitCompacted(p.ctx, p.result.Compacted) }},
+		{"wait for the compaction, which waits for the archive if there is one", func() error {
+			return p.AwaitSwept(p.ctx, p.result.Compacted)
+		}},
 		{"check the disk space", p.checkSpace},
 		{"replace the dictionaries", func() error { return p.inTurn(p.ctx, p.purgeRecords) }},
 		{"rewrite the store, after the backups, snapshots and reads that began earlier", func() error { return db.Purge(p.ctx, p.wait) }},
@@ -113,7 +115,7 @@ func (p *purge) run() error {
 			return err
 		}
 	}
-	if n.current.Load() != p.Handle {
+	if errors.Is(context.Cause(p.Jobs.ctx), store.ErrReplaced) {
 		return errPurgeRefused
 	}
 	p.doing = "record the purge"
@@ -131,8 +133,8 @@ func (p *purge) run() error {
 
 // checkSpace returns store.ErrNoRoom unless the disk has room for the rewritten files above --min-free-bytes.
 func (p *purge) checkSpace() error {
-	need, err := p.KV.PurgeRoom()
-	if free, keep := p.DB.Free(), p.keepFree(); err == nil && free < need+keep {
+	need, err := p.kv.PurgeRoom()
+	if free, keep := p.db.Free(), p.keepFree(); err == nil && free < need+keep {
 		return fmt.Errorf("%w: a purge may take %d bytes, --min-free-bytes keeps %d free with the room for deletions, "+
 			"and %d are free", store.ErrNoRoom, need, keep, free)
 	}
@@ -141,59 +143,51 @@ func (p *purge) checkSpace() error {
 
 // keepFree returns the disk space that a purge must leave.
 func (p *purge) keepFree() uint64 {
-	return p.node.MinFreeBytes + uint64(p.node.Space.Verdict().SetAside)
+	return p.o.Reserve + uint64(p.c.Space().SetAside)
 }
 
 // purgeRecords deletes the records that have text of compacted versions, such as compression dictionaries.
 func (p *purge) purgeRecords() error {
-	n := p.node
-	work := n.Writers.Work(throttle.Maintenance)
-	return p.KV.Purge(p.ctx, mvcc.PurgeOptions{
-		PauseApplier: n.applier.park, Rest: func() { work.Pause(p.ctx) }, KeepFree: p.keepFree(),
+	work := p.c.Writers.Work(throttle.Maintenance)
+	return p.kv.Purge(p.ctx, mvcc.PurgeOptions{
+		PauseApplier: p.c.PauseApplier, Rest: func() { work.Pause(p.ctx) }, KeepFree: p.keepFree(),
 	})
 }
 
 // wait pauses before a condition is checked again. It fails if the purge must end.
 func (p *purge) wait() error {
-	if p.node.Damaged() || p.node.Corrupt() {
+	if p.c.Damaged() || p.o.Corrupt() {
 		return errPurgeRefused
 	}
-	return clock.Sleep(p.ctx, p.node.Clock, purgePause)
+	return clock.Sleep(p.ctx, p.c.Clock, purgePause)
 }
 
 // purgeLog replaces all files of the log, because old entries hold the purged values. An entry can go only when the
 // store has flushed it and, for up to purgeFollowerTimeout, active followers have it.
 func (p *purge) purgeLog() error {
-	n, db, log := p.node, p.DB, p.node.Replica.Log()
-	if err := n.writer.do(log.BeginPurge); err != nil {
+	if err := p.o.BeginLog(); err != nil {
 		return err
 	}
-	for began := n.now(); ; {
-		durable, err := db.Durable()
+	for began := p.c.Clock.Now(); ; {
+		durable, err := p.db.Durable()
 		if err != nil {
 			return err
 		}
-		through := n.flusher.truncatable(durable.Index) // only entries that the store has flushed (node.N3)
-		for _, f := range n.Followers() {
-			if f.Active && n.now()-began < purgeFollowerTimeout {
+		through := p.o.Truncatable(durable.Index) // only entries that the store has flushed (node.N3)
+		for _, f := range p.o.Followers() {
+			if f.Active && p.c.Clock.Now()-began < purgeFollowerTimeout {
 				through = min(through, f.Match)
 			}
 		}
-		done := false
-		err = n.writer.do(func() (err error) {
-			if !n.Snapshots.refetching() && n.current.Load() == p.Handle { // a fetched store may be older and need the log
-				done, err = log.ContinuePurge(through)
-			}
-			return err
-		})
+		done, err := p.o.ContinueLog(through)
 		if done || err != nil {
 			return err
 		}
-		if n.Space.Verdict().DiskFull {
+		if p.c.Space().DiskFull {
 			return fmt.Errorf("%w for a new segment", store.ErrNoRoom)
 		}
-		if through == durable.Index && n.Applied().Position.Index > durable.Index {
-			_, err = db.FlushSeqNum()
+		if through == durable.Index && p.o.Applied().Position.Index > durable.Index {
+			_, err = p.db.FlushSeqNum()
 		}
 		if err := errors.Join(err, p.wait()); err != nil {
 			return err
@@ -203,21 +197,12 @@ func (p *purge) purgeLog() error {
 
 // purgeOtherStores removes what an interrupted snapshot has left, and waits until replaced stores are removed.
 func (p *purge) purgeOtherStores() error {
-	st := p.node.Stores
-	for st != nil {
-		p.node.stores.removeUnfinished()
-		var names []string
-		err := st.Locked(func() (err error) {
-			names, err = st.Dir.StoreNames()
-			names = slices.DeleteFunc(names, func(name string) bool { return name == st.Dir.StoreName() })
-			return err
-		})
-		if len(names) == 0 || err != nil {
+	for {
+		if done, err := p.o.RemoveOtherStores(); done || err != nil {
 			return err
 		}
 		if err := p.wait(); err != nil {
 			return err
 		}
 	}
-	return nil
 }

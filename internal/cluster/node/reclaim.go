@@ -4,7 +4,9 @@ import (
 	"errors"
 	"time"
 
+	"holdfast/internal/cluster/space"
 	"holdfast/internal/lib/clock"
+	"holdfast/internal/lib/throttle"
 	"holdfast/internal/lib/wakeup"
 	"holdfast/internal/storage/store"
 )
@@ -13,27 +15,26 @@ import (
 // merges that Pebble would not run by itself. They are two goroutines, so that the urgency also rises during a long
 // merge.
 
-// meterInterval is the least time between two measurements.
-const meterInterval = 250 * time.Millisecond
+// MeterInterval is the least time between two measurements.
+const MeterInterval = 250 * time.Millisecond
 
 // watchSpace measures the store whenever it has changed, and wakes the reclaimer if it has work. An idle store costs
 // nothing. It returns when the store is closed or has failed.
-func (m maintenance) watchSpace() error {
-	n := m.node
+func (j *Jobs) watchSpace() error {
 	for first := true; ; first = false {
 		// One measurement answers all signals so far. A change during it signals again.
-		wakeup.Clear(m.DB.Changed())
-		wakeup.Clear(m.wakeMeter)
-		space, err := m.KV.Space()
+		wakeup.Clear(j.db.Changed())
+		wakeup.Clear(j.wakeMeter)
+		used, err := j.kv.Space()
 		if err != nil {
 			return err
 		}
-		r := m.garbage.Load().Next(space, int64(m.DB.LevelBytes()), n.now())
-		m.garbage.Store(r)
-		if r.Due || m.DB.NeedsTidy() || m.DB.NeedsSeparating() {
-			wakeup.Signal(m.wakeReclaimer)
+		r := j.garbage.Load().Next(used, int64(j.db.LevelBytes()), j.c.Clock.Now())
+		j.garbage.Store(r)
+		if r.Due || j.db.NeedsTidy() || j.db.NeedsSeparating() {
+			wakeup.Signal(j.wakeReclaimer)
 		}
-		if err := clock.Sleep(m.ctx, n.Clock, meterInterval); err != nil {
+		if err := clock.Sleep(j.ctx, j.c.Clock, MeterInterval); err != nil {
 			return err
 		}
 		if first {
@@ -41,87 +42,79 @@ func (m maintenance) watchSpace() error {
 			// A second measurement in both cases lets the simulator repeat a run.
 			continue
 		}
-		if r.Pinned > 0 || r.Removing || m.reclaiming.Load() {
+		if r.Pinned > 0 || r.Removing || j.reclaiming.Load() {
 			continue // these change without a signal
 		}
 		select {
-		case <-m.DB.Changed():
-		case <-m.wakeMeter:
-		case <-m.ctx.Done():
+		case <-j.db.Changed():
+		case <-j.wakeMeter:
+		case <-j.ctx.Done():
 			return nil
 		}
 	}
 }
 
 // urgency returns the fraction of its pauses that work for disk space skips now.
-func (m maintenance) urgency() float64 { return m.node.Space.Verdict().Urgency }
+func (j *Jobs) urgency() float64 { return j.c.Space().Urgency }
 
 // shorten returns what the urgency leaves of a pause.
-func (m maintenance) shorten(pause time.Duration) time.Duration {
-	return time.Duration(float64(pause) * (1 - m.urgency()))
+func (j *Jobs) shorten(pause time.Duration) time.Duration {
+	return time.Duration(float64(pause) * (1 - j.urgency()))
 }
 
 // reclaim runs the merges that are due, and then pauses.
-func (m maintenance) reclaim() error {
-	n := m.node
-	if n.Damaged() {
+func (j *Jobs) reclaim() error {
+	if j.c.Damaged() {
 		return nil
 	}
-	started, swept := n.now(), m.KV.DeletedRevision()
-	err := m.runMerges()
+	started, swept := j.c.Clock.Now(), j.kv.DeletedRevision()
+	err := j.runMerges()
 	if errors.Is(err, store.ErrNoRoom) {
-		return m.awaitRoom(swept)
+		return j.awaitRoom(swept)
 	}
-	m.noRoomPause = 0
-	ended := n.now()
-	pause := m.budget.spend(started, ended)
+	j.noRoomPause = 0
+	ended := j.c.Clock.Now()
+	pause := j.budget.spend(started, ended)
 	// The urgency may rise during the pause.
-	for err == nil && n.now()-ended < m.shorten(pause) {
-		err = clock.Sleep(m.ctx, n.Clock, meterInterval)
+	for err == nil && j.c.Clock.Now()-ended < j.shorten(pause) {
+		err = clock.Sleep(j.ctx, j.c.Clock, MeterInterval)
 	}
 	return err
 }
 
 // runMerges frees garbage, and then runs the merges that make reads cheaper.
-func (m maintenance) runMerges() error {
-	m.reclaiming.Store(true)
-	defer wakeup.Signal(m.wakeMeter)
-	defer m.reclaiming.Store(false)
+func (j *Jobs) runMerges() error {
+	j.reclaiming.Store(true)
+	defer wakeup.Signal(j.wakeMeter)
+	defer j.reclaiming.Store(false)
 	// The wake-up may be from before the last merges, so the store is measured again.
-	space, err := m.KV.Space()
-	if err == nil && space.Due {
-		err = m.KV.Reclaim(m.ctx)
+	used, err := j.kv.Space()
+	if err == nil && used.Due {
+		err = j.kv.Reclaim(j.ctx)
 	}
-	m.noteRoom(&m.reclaimNeeds, err)
+	j.noteRoom(&j.reclaimNeeds, err)
 	if err == nil {
-		err = m.DB.Tidy(m.ctx)
+		err = j.db.Tidy(j.ctx)
 	}
-	if err != nil || !m.DB.NeedsSeparating() {
+	if err != nil || !j.db.NeedsSeparating() {
 		return err
 	}
-	work := m.node.Writers.UrgentWork(throttle.Maintenance, m.urgency)
-	return m.DB.SeparateStep(m.ctx, func() { work.Pause(m.ctx) })
+	work := j.c.Writers.UrgentWork(throttle.Maintenance, j.urgency)
+	return j.db.SeparateStep(j.ctx, func() { work.Pause(j.ctx) })
 }
 
-// Debt returns the backlog of the current store. A closed store has none.
-func (n *Node) Debt() store.Debt {
-	h, err := n.Hold()
-	if err != nil {
-		return store.Debt{}
-	}
-	defer h.Release()
-	d := h.DB.Debt()
-	d.RemovalUrgency = n.Space.Verdict().Urgency
-	if h.reclaiming.Load() { // its merges wait for Pebble's own, so all of them speed up
+// Debt returns the backlog of the store. The caller keeps the store open.
+func (j *Jobs) Debt() store.Debt {
+	d := j.db.Debt()
+	d.RemovalUrgency = j.urgency()
+	if j.reclaiming.Load() { // its merges wait for Pebble's own, so all of them speed up
 		d.MergeUrgency = d.RemovalUrgency
 	}
 	return d
 }
 
-// MayPin returns how many bytes of garbage a background reader may pin before it must open a new view.
-func (n *Node) MayPin() int64 {
-	if n.SpareDiskBytes() < 0 {
-		return 0
-	}
-	return n.current.Load().garbage.Load().MayPin()
-}
+// Garbage returns the space meter's last result.
+func (j *Jobs) Garbage() *space.Garbage { return j.garbage.Load() }
+
+// Measure wakes the space meter.
+func (j *Jobs) Measure() { wakeup.Signal(j.wakeMeter) }

@@ -9,9 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"go.etcd.io/raft/v3/raftpb"
-	"go.uber.org/zap"
-
+	"holdfast/internal/cluster/nodeerror"
 	"holdfast/internal/lib/ident"
 )
 
@@ -38,9 +36,9 @@ type refetch struct {
 	done    chan error
 }
 
-// snapshotOfferTimeout is how long the leader may take to offer a snapshot that it has promised. The
+// OfferTimeout is how long the leader may take to offer a snapshot that it has promised. The
 // leader may have stopped in the meantime.
-const snapshotOfferTimeout = 30 * time.Second
+const OfferTimeout = 30 * time.Second
 
 // finish passes the outcome to the waiting Refetch. Only the first call counts. r is nil for a snapshot that raft has asked for.
 func (r *refetch) finish(err error) {
@@ -50,100 +48,68 @@ func (r *refetch) finish(err error) {
 }
 
 // Refetch replaces this member's state by the leader's and returns when that is adopted. In the
-// meantime the member continues to store the log, to vote, and to apply entries unless SetDiscarding
-// forbids it. The log is not truncated. The errors are ErrNoLeader, ErrTooManyRequests if another
+// meantime the member continues to store the log, to vote, and to apply entries unless its store
+// is damaged. The log is not truncated. The errors are ErrNoLeader, ErrTooManyRequests if another
 // Refetch is running, ErrRefetch with the reason, ErrStopped, and that of ctx.
-func (s *Snapshots) Refetch(ctx context.Context) error { return s.refetch(ctx, false) }
+func (r *Receiver) Refetch(ctx context.Context) error { return r.refetch(ctx, false) }
 
 // errNotSent means that the leader has not agreed to send a snapshot.
 var errNotSent = errors.New("no snapshot was sent by member")
 
 // refetch is Refetch. inPlace says that the old store has made room already; see inplace.go.
-func (s *Snapshots) refetch(ctx context.Context, inPlace bool) error {
-	n := s.node
-	status := n.Status()
+func (r *Receiver) refetch(ctx context.Context, inPlace bool) error {
+	status := r.c.Raft()
 	switch {
-	case n.Stores == nil:
+	case r.c.Stores.dir == nil:
 		return fmt.Errorf("%w: %w", ErrRefetch, errNoStores)
 	case status.Leader == 0:
-		return ErrNoLeader
-	case status.Leader == n.Identity.Member:
+		return nodeerror.ErrNoLeader
+	case status.Leader == r.c.Identity.Member:
 		return fmt.Errorf("%w: this member is the leader; transfer leadership to another member first", ErrRefetch)
 	}
-	s.mu.Lock()
-	if s.mu.refetch != nil {
-		s.mu.Unlock()
-		return fmt.Errorf("%w: the state is being fetched already", ErrTooManyRequests)
+	r.mu.Lock()
+	if r.mu.refetch != nil {
+		r.mu.Unlock()
+		return fmt.Errorf("%w: the state is being fetched already", nodeerror.ErrTooManyRequests)
 	}
-	r := &refetch{id: s.newID(), from: status.Leader, inPlace: inPlace, done: make(chan error, 1)}
-	s.mu.refetch = r
-	s.mu.Unlock()
+	asked := &refetch{id: r.c.NewID(), from: status.Leader, inPlace: inPlace, done: make(chan error, 1)}
+	r.mu.refetch = asked
+	r.mu.Unlock()
 	defer func() {
-		s.mu.Lock()
-		s.mu.refetch = nil
-		s.mu.Unlock()
+		r.mu.Lock()
+		r.mu.refetch = nil
+		r.mu.Unlock()
 	}()
-	request := binary.BigEndian.AppendUint64([]byte{callSnapshotVersion}, r.id)
-	if _, err := n.Transport.Call(ctx, r.from, CallSnapshot, request); err != nil {
-		return fmt.Errorf("%w: %w %v: %w", ErrRefetch, errNotSent, r.from, err)
+	request := binary.BigEndian.AppendUint64([]byte{callSnapshotVersion}, asked.id)
+	if _, err := r.c.Call(ctx, asked.from, CallSnapshot, request); err != nil {
+		return fmt.Errorf("%w: %w %v: %w", ErrRefetch, errNotSent, asked.from, err)
 	}
-	late := n.Clock.NewTimer(snapshotOfferTimeout)
+	late := r.c.Clock.NewTimer(OfferTimeout)
 	defer late.Stop()
 	for {
 		select {
-		case err := <-r.done:
+		case err := <-asked.done:
 			if err != nil {
 				return fmt.Errorf("%w: %w", ErrRefetch, err)
 			}
 			return nil
 		case <-late.C():
-			if !r.offered.Load() {
-				return fmt.Errorf("%w: member %v agreed to send it %v ago and has sent nothing; try again", ErrRefetch, r.from, snapshotOfferTimeout)
+			if !asked.offered.Load() {
+				return fmt.Errorf("%w: member %v agreed to send it %v ago and has sent nothing; try again",
+					ErrRefetch, asked.from, OfferTimeout)
 			}
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-n.stop:
-			return ErrStopped
+		case <-r.c.Life.Done():
+			return nodeerror.ErrStopped
 		}
 	}
 }
 
-// refetching reports whether a requested snapshot is on its way. The log must not be truncated
+// Refetching reports whether a requested snapshot is on its way. The log must not be truncated
 // then, because it has to continue that snapshot.
-func (s *Snapshots) refetching() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.mu.refetch != nil
-}
-
-// answerFetch answers CallSnapshot on the leader: it starts sending a snapshot to the member that asks.
-func (s *Snapshots) answerFetch(from ident.MemberID, request []byte) ([]byte, error) {
-	if len(request) != 9 || request[0] != callSnapshotVersion {
-		return nil, errors.New("this version does not understand the snapshot request")
-	}
-	status := s.node.Status()
-	if !status.Leading {
-		return nil, ErrNotLeader
-	}
-	id := binary.BigEndian.Uint64(request[1:])
-	m := &raftpb.Message{Type: raftpb.MsgSnap.Enum(), From: new(uint64(s.node.Identity.Member)), To: new(uint64(from)), Term: new(uint64(status.Term))}
-	return nil, s.start(m, id)
-}
-
-// adoptFetched installs a snapshot that this member has requested to replace its untrusted state. raft did
-// not need it, so the log is kept, and must contain the snapshot's last entry. It runs on the log's writer,
-// so the log does not change meanwhile.
-func (w *writer) adoptFetched(in *incomingSnapshot) error {
-	n := w.node
-	if _, err := n.Snapshots.claim(in.at); err != nil {
-		return err
-	}
-	if term, err := n.Replica.Log().Term(in.at.Index); err == nil && term == in.at.Term {
-		return w.install(in, true)
-	}
-	err := fmt.Errorf("the log does not continue the snapshot at entry %d of term %d; try again", in.at.Index, in.at.Term)
-	n.Logger.Warn("the state of the leader cannot be installed", zap.Error(err))
-	in.refetch.finish(err)
-	in.drop()
-	return nil
+func (r *Receiver) Refetching() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.mu.refetch != nil
 }

@@ -23,16 +23,19 @@ func (promising) Call(context.Context, ident.MemberID, string, []byte) ([]byte, 
 // If the leader promises its state and then stops, Refetch returns after a limited time.
 func TestRefetchNeverOffered(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		_, all := seats(t, 3, func(c *node.Config) { c.Stores, c.Transport = new(node.Stores), promising{c.Transport.(*end)} })
+		_, all := seats(t, 3, func(c *node.Config) {
+			c.Stores, c.Transport = new(node.Stores), promising{c.Transport.(*end)}
+		})
 		asking := others(all, leader(t, all))[0]
 		ctx, cancel := context.WithTimeout(context.Background(), time.Hour)
 		defer cancel()
 		started := time.Now()
 		err := asking.Snapshots.Refetch(ctx)
-		if took := time.Since(started); !errors.Is(err, node.ErrRefetch) || took < node.SnapshotOfferTimeout || took > 2*node.SnapshotOfferTimeout {
+		took := time.Since(started)
+		if !errors.Is(err, node.ErrRefetch) || took < node.OfferTimeout || took > 2*node.OfferTimeout {
 			t.Errorf("after %v: %v", took, err)
 		}
-		if asking.Refetching() {
+		if asking.Snapshots.Refetching() {
 			t.Error("the member still takes itself for one that fetches")
 		}
 	})
@@ -58,7 +61,9 @@ func (o outdated) Call(_ context.Context, to ident.MemberID, _ string, request [
 func TestRefetchOfferRefused(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		var asking *node.Node
-		_, all := seats(t, 3, func(c *node.Config) { c.Stores, c.Transport = new(node.Stores), outdated{c.Transport.(*end), &asking} })
+		_, all := seats(t, 3, func(c *node.Config) {
+			c.Stores, c.Transport = new(node.Stores), outdated{c.Transport.(*end), &asking}
+		})
 		a := others(all, leader(t, all))[0]
 		asking = a.Node
 		ctx, cancel := context.WithTimeout(context.Background(), time.Hour)

@@ -1,8 +1,6 @@
 package node
 
 import (
-	"cmp"
-	"slices"
 	"time"
 
 	"holdfast/internal/cluster/transport"
@@ -26,12 +24,6 @@ type resending struct {
 	copied uint64        // forwards up to this number may have a copy
 }
 
-// forwardedCommand is an undecided command with the number of its forward.
-type forwardedCommand struct {
-	number  uint64
-	command command.Command
-}
-
 // resend sends this follower's undecided batches of commands to the leader again if a connection was lost, at
 // most once a tick. Each keeps its number, by which the leader drops duplicates. It reports whether new
 // batches may follow; sent earlier, they could push those numbers out of the leader's window.
@@ -44,32 +36,15 @@ func (l *loopState) resend() bool {
 		return false
 	}
 	r.due = false
-	for list := l.node.queue.forwardedIn(l.state.Term); len(list) > 0; {
-		number, n := list[0].number, 1
-		for n < len(list) && list[n].number == number {
+	for list := l.node.queue.ForwardedIn(l.state.Term); len(list) > 0; {
+		number, n := list[0].Number, 1
+		for n < len(list) && list[n].Number == number {
 			n++
 		}
-		l.sendForward(number, n, func(i int) *command.Command { return &list[i].command })
+		l.sendForward(number, n, func(i int) *command.Command { return &list[i].Command })
 		r.copied, r.next, list = max(r.copied, number), l.node.now()+l.node.Settings.HeartbeatInterval, list[n:]
 	}
 	return true
-}
-
-// forwardedIn returns the undecided commands that were forwarded to the leader
-// of term and whose callers still wait, in the order in which they were sent.
-// Only the loop calls it, in a term in which this member is a follower.
-func (q *proposalQueue) forwardedIn(term ident.Term) (list []forwardedCommand) {
-	q.mu.Lock()
-	for _, p := range q.mu.pending {
-		if !p.waits && p.term == term && (p.caller == nil || !p.caller.Canceled()) {
-			list = append(list, forwardedCommand{p.forward, p.command})
-		}
-	}
-	q.mu.Unlock()
-	slices.SortFunc(list, func(a, b forwardedCommand) int {
-		return cmp.Or(cmp.Compare(a.number, b.number), cmp.Compare(a.command.Origin.Sequence, b.command.Origin.Sequence))
-	})
-	return list
 }
 
 // Unsent handles batches of forwarded commands that the transport certainly never sent. Their commands are

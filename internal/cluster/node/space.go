@@ -49,7 +49,7 @@ func (s *Space) verdictOn(disk *space.Disk) space.Verdict {
 	status := n.status.Load()
 	return space.Decide(&space.Facts{
 		Disk:       disk,
-		Garbage:    n.current.Load().garbage.Load(),
+		Garbage:    n.current.Load().jobs.Garbage(),
 		LogBlocked: s.spareError.Load() != nil || s.spareFailed.Load(),
 		StoreBytes: s.storeBytes.Load(),
 		EntryBytes: s.entryBytes.Load(),
@@ -174,7 +174,7 @@ func (s *Space) check() {
 	s.noteAlarms()
 	s.keepCause()
 	if v.DiskFull != s.logged.DiskFull {
-		wakeup.Signal(n.current.Load().wakeMeter) // the store now tolerates another amount of garbage
+		n.current.Load().jobs.Measure() // the store now tolerates another amount of garbage
 		s.logDisk(v)
 	}
 	if v.Exempt && !s.logged.Exempt {

@@ -14,13 +14,13 @@ func reportStorage(n *Node, r metric.Report) {
 	r.Gauge("etcd_mvcc_db_total_size_in_use_in_bytes", "Bytes of the store that are in use, including history that is not compacted.",
 		float64(sizes.InUse))
 	r.Gauge("holdfast_live_bytes", "Bytes of the live keys and values. The quota counts these.", float64(sizes.Live))
-	garbage := n.current.Load().garbage.Load()
+	garbage := n.current.Load().jobs.Garbage()
 	r.Gauge("holdfast_garbage_bytes", "Bytes of the store that the member can free; an estimate.",
 		float64(garbage.Freeable()))
 	r.Gauge("holdfast_pinned_bytes", "Bytes that backups, the archive or slow readers keep from being freed.",
 		float64(garbage.LastingPinned()))
 	r.Gauge("holdfast_reclaim_missing_bytes", "Free disk space that the member lacks to free its garbage; usually 0.",
-		float64(n.current.Load().missingRoom()))
+		float64(n.current.Load().jobs.MissingRoom()))
 	n.Space.reportMetrics(r)
 	for limit, f := range map[string]*spaceForecast{"disk": &n.Space.diskForecast, "quota": &n.Space.quotaForecast} {
 		r.Gauge("holdfast_space_left_seconds", "Time until the disk or the quota is full; at most a day.",

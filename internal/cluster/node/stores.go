@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.uber.org/zap"
 
 	"holdfast/internal/lib/mailbox"
@@ -43,9 +44,11 @@ func (s *Stores) lock() (unlock func()) {
 	return func() { <-s.busy }
 }
 
-// stores is the node's record of the stores beside the current one.
-type stores struct {
-	node    *Node
+// SideStores is the record of the stores beside the current one. Any goroutine may call its methods.
+type SideStores struct {
+	c       Member
+	dir     *Stores // nil if the member has no directory for snapshots
+	fs      vfs.FS
 	closing mailbox.Mailbox[*retiredStore]
 
 	unfinished struct { // see unfinished.go
@@ -55,6 +58,26 @@ type stores struct {
 	}
 }
 
+// NewSideStores returns the record for the stores in dir, which are on fs. If dir is nil, snapshots are refused.
+func NewSideStores(c Member, dir *Stores, fs vfs.FS) *SideStores {
+	st := &SideStores{c: c, dir: dir, fs: fs, closing: mailbox.New[*retiredStore]()}
+	if dir != nil && dir.Dir != nil {
+		st.keepUnfinished(dir.Dir.Unfinished())
+	}
+	return st
+}
+
+// RemoveAll has the remains of an interrupted snapshot removed, and reports whether only the current store is left.
+func (st *SideStores) RemoveAll() (done bool, err error) {
+	if st.dir == nil {
+		return true, nil
+	}
+	st.RemoveUnfinished()
+	defer st.dir.lock()()
+	names, err := st.dir.Dir.StoreNames()
+	return !slices.ContainsFunc(names, func(name string) bool { return name != st.dir.Dir.StoreName() }), err
+}
+
 // retiredStore is a store that is no longer current, or never was. It is closed and removed when its
 // last reader has finished.
 type retiredStore struct {
@@ -62,20 +85,21 @@ type retiredStore struct {
 	machine *machine.Machine // nil if it is not open
 }
 
-// retire hands a store over to be closed and removed when its last reader has finished.
-func (st *stores) retire(name string, m *machine.Machine) {
+// Retire hands a store over to be closed and removed when its last reader has finished.
+func (st *SideStores) Retire(name string, m *machine.Machine) {
 	st.closing.Put(&retiredStore{name, m})
 }
 
 // remove closes and removes a retired store unless it has readers. It reports whether the store is
 // closed. If its directory cannot be removed, the next start tries again.
-func (st *stores) remove(r *retiredStore) bool {
+func (st *SideStores) remove(r *retiredStore) bool {
 	if !r.close() {
 		return false
 	}
-	defer st.node.Stores.lock()()
-	if err := st.node.Stores.Dir.RemoveStore(r.name); err != nil {
-		st.node.Logger.Warn("an old store could not be removed; the next start tries again", zap.String("store", r.name), zap.Error(err))
+	defer st.dir.lock()()
+	if err := st.dir.Dir.RemoveStore(r.name); err != nil {
+		st.c.Logger.Warn("an old store could not be removed; the next start tries again",
+			zap.String("store", r.name), zap.Error(err))
 	}
 	return true
 }
@@ -88,45 +112,19 @@ func (r *retiredStore) close() bool {
 	if !r.machine.DB().RejectReaders() {
 		return false
 	}
-	closeStore(r.machine)
+	CloseStore(r.machine)
 	r.machine = nil
 	return true
 }
 
-// closeStore closes a store that is no longer needed, whatever its state.
-func closeStore(m *machine.Machine) error {
+// CloseStore closes a store that is no longer needed, whatever its state.
+func CloseStore(m *machine.Machine) error {
 	return errors.Join(m.Close(), m.DB().Close(false))
 }
 
-// run sends the snapshots that raft asks for, ends transfers that take too long, and closes and removes retired stores.
-func (st *stores) run() {
-	ticker := st.node.Clock.NewTicker(flushCheckInterval)
-	defer ticker.Stop()
-	var old []*retiredStore
-	defer func() {
-		st.closing.Put(old...) // closeRetired closes them
-		st.node.Snapshots.close()
-	}()
-	for {
-		old = slices.DeleteFunc(append(old, st.closing.Take(nil)...), st.remove)
-		st.node.Snapshots.expire()
-		st.expireUnfinished()
-		for _, m := range st.node.Snapshots.wanted.Take(nil) {
-			st.node.Snapshots.send(m)
-		}
-		select {
-		case <-st.node.stop:
-			return
-		case <-ticker.C():
-		case <-st.closing.Wake():
-		case <-st.node.Snapshots.wanted.Wake():
-		}
-	}
-}
-
-// closeRetired closes the remaining retired stores after every goroutine has ended, and waits for their readers first.
+// CloseRetired closes the remaining retired stores after every goroutine has ended, and waits for their readers first.
 // The next start removes their directories.
-func (st *stores) closeRetired() {
+func (st *SideStores) CloseRetired() {
 	for _, r := range st.closing.Take(nil) {
 		if r.machine != nil {
 			r.machine.DB().AwaitReaders()
@@ -135,17 +133,17 @@ func (st *stores) closeRetired() {
 	}
 }
 
-// errNoStores refuses snapshots if Config.Stores is nil.
+// errNoStores refuses snapshots if the member has no Stores.
 var errNoStores = errors.New("this member was started without a directory for snapshots")
 
 // open opens a complete store that was built from a snapshot, and checks that it has this member's identity.
-func (st *stores) open(path string) (*machine.Machine, error) {
-	m, err := st.node.Stores.Open(path)
+func (st *SideStores) open(path string) (*machine.Machine, error) {
+	m, err := st.dir.Open(path)
 	if err != nil {
 		return nil, fmt.Errorf("open the store of a snapshot: %w", err)
 	}
-	if m.DB().Identity != st.node.Identity {
-		return nil, errors.Join(fmt.Errorf("%w: %s", store.ErrIdentity, path), closeStore(m))
+	if m.DB().Identity != st.c.Identity {
+		return nil, errors.Join(fmt.Errorf("%w: %s", store.ErrIdentity, path), CloseStore(m))
 	}
 	return m, nil
 }

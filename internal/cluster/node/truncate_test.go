@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.etcd.io/raft/v3/raftpb"
 
+	"holdfast/internal/cluster/nodeerror"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/testkit/virtualtime"
 )
@@ -47,7 +48,7 @@ func TestStopBeforeAdoption(t *testing.T) {
 	check(t, r.stop())
 	at := ident.Position{Index: 50, Term: 3}
 	meta := &raftpb.SnapshotMetadata{Index: new(uint64(at.Index)), Term: new(uint64(at.Term))}
-	if err := r.writer.adopt(meta); !errors.Is(err, errStopping) {
+	if err := r.writer.adopt(meta); !errors.Is(err, nodeerror.ErrStopping) {
 		t.Errorf("adopting a snapshot that the stop has taken: %v", err)
 	}
 }

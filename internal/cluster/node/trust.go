@@ -49,7 +49,7 @@ func (g *TrustState) Set(s Trust) {
 	}
 	g.mu.Unlock()
 	if s != Trusted && was == Trusted {
-		n.queue.failClients(ErrCorrupt)
+		n.queue.FailClients(ErrCorrupt)
 	}
 	if (s >= Accused) != (was >= Accused) {
 		n.runOnLoop(func(l *loopState) error {

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"holdfast/internal/cluster/nodeerror"
 	"holdfast/internal/cluster/replica"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/mailbox"
@@ -45,19 +46,36 @@ func (w *writer) do(task func() error) error {
 	case err := <-done:
 		return err
 	case <-w.node.stop:
-		return errStopping
+		return nodeerror.ErrStopping
 	}
 }
 
-// truncate has the log truncated up to an index that the store h has flushed (node.N3). Nothing happens if another
-// store is current by then or on its way, because that store may be older and need the log.
+// mayShorten reports whether the log may lose the entries that the store h has flushed (node.N3). It may not if another
+// store is current or on its way, because that store may be older and need the log.
+func (w *writer) mayShorten(h *Handle) bool {
+	return !w.node.Snapshots.Refetching() && h == w.node.current.Load()
+}
+
+// truncate has the log truncated up to an index that the store h has flushed, if mayShorten allows it by then.
 func (w *writer) truncate(through ident.Index, h *Handle) {
 	w.tasks.Put(func() error {
-		if w.node.Snapshots.refetching() || h != w.node.current.Load() {
+		if !w.mayShorten(h) {
 			return nil // a later truncation includes this one
 		}
 		return w.node.Replica.Log().Truncate(through)
 	})
+}
+
+// continuePurge is truncate for a purge. It waits, and reports whether all old files of the log are gone.
+func (w *writer) continuePurge(through ident.Index, h *Handle) (bool, error) {
+	done := false
+	err := w.do(func() (err error) {
+		if w.mayShorten(h) {
+			done, err = w.node.Replica.Log().ContinuePurge(through)
+		}
+		return err
+	})
+	return err == nil && done, err // after ErrStopping, the task may still write to done
 }
 
 // run is the goroutine that owns the log. It writes all queued appends first,

@@ -289,7 +289,7 @@ func TestRefetch(t *testing.T) {
 		if back {
 			t.Errorf("round %d: the applied index has gone back", round)
 		}
-		until(t, "the leader to end the transfer", func() bool { return leader.Node().Snapshots.Sending() == 0 })
+		until(t, "the leader to end the transfer", func() bool { return leader.Node().SnapshotsSending() == 0 })
 		until(t, "the state of the leader", func() bool { return all[2].applied() == leader.applied() })
 		if err := all[2].holds(leader); err != nil {
 			t.Errorf("round %d: %v", round, err)
@@ -309,7 +309,9 @@ func TestRefetchWhereItWasAdopted(t *testing.T) {
 	must(t, err)
 	defer r.halt()
 	until(t, "the member to come to the others' state", func() bool { return r.applied() == a.applied() && a.applied() == b.applied() })
-	until(t, "the leader to end the transfer", func() bool { return a.Node().Snapshots.Sending()+b.Node().Snapshots.Sending() == 0 })
+	until(t, "the leader to end the transfer", func() bool {
+		return a.Node().SnapshotsSending()+b.Node().SnapshotsSending() == 0
+	})
 	adopted := r.Dir().StoreName()
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 	defer cancel()

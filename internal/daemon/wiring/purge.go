@@ -13,7 +13,7 @@ import (
 // Purge has the node remove deleted values from this member's files. holders describes each place known to this member
 // that may still contain some, such as the history or the archive (the continuous backup).
 func (m *Core) Purge(ctx context.Context) (purged node.Purged, holders []string, err error) {
-	if purged, err = m.node.Purger.Purge(ctx); err != nil {
+	if purged, err = m.node.Purge(ctx); err != nil {
 		return purged, nil, err
 	}
 	add := func(format string, args ...any) { holders = append(holders, fmt.Sprintf(format, args...)) }
