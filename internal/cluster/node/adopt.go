@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"holdfast/internal/cluster/nodeerror"
+	"holdfast/internal/cluster/snapshot/transfer"
 	"holdfast/internal/lib/event"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/invariant"
@@ -55,7 +56,7 @@ func (a *applier) park() (resume func(), err error) {
 
 // offerToRaft offers a complete snapshot to raft. raft does not accept it if it has come further in the meantime or
 // follows another leader. The store is then removed. But a snapshot that this member asked for is adopted anyway.
-func (l *loopState) offerToRaft(in *Incoming) error {
+func (l *loopState) offerToRaft(in *transfer.Incoming) error {
 	l.adopting = ident.Position{} // an earlier snapshot may have had the same position
 	m := in.Message
 	now := l.node.Replica.State()
@@ -84,7 +85,7 @@ func (l *loopState) offerToRaft(in *Incoming) error {
 
 // adopt replaces the store by that of the snapshot that raft has accepted.
 func (w *writer) adopt(meta *raftpb.SnapshotMetadata) error {
-	in, err := w.node.Snapshots.Claim(PositionOf(meta))
+	in, err := w.node.Snapshots.Claim(transfer.PositionOf(meta))
 	if err != nil {
 		return err
 	}
@@ -94,7 +95,7 @@ func (w *writer) adopt(meta *raftpb.SnapshotMetadata) error {
 // adoptFetched installs a snapshot that this member has requested to replace its untrusted state. raft did
 // not need it, so the log is kept, and must contain the snapshot's last entry. It runs on the log's writer,
 // so the log does not change meanwhile.
-func (w *writer) adoptFetched(in *Incoming) error {
+func (w *writer) adoptFetched(in *transfer.Incoming) error {
 	n := w.node
 	if _, err := n.Snapshots.Claim(in.At); err != nil {
 		return err
@@ -112,18 +113,18 @@ func (w *writer) adoptFetched(in *Incoming) error {
 // install replaces the member's store by that of a received snapshot, while the applier is paused. The log is
 // reset to begin after the snapshot. With keepLog it stays instead, and the entries that were already applied
 // are replayed on the new store.
-func (w *writer) install(in *Incoming, keepLog bool) error {
+func (w *writer) install(in *transfer.Incoming, keepLog bool) error {
 	n := w.node
 	n.metrics.snapshotApplying.Inc()
 	defer n.metrics.snapshotApplying.Dec()
 	resume, err := n.applier.park()
 	if err != nil {
-		return errors.Join(err, CloseStore(in.Machine))
+		return errors.Join(err, transfer.CloseStore(in.Machine))
 	}
 	defer resume()
 	old := n.Stores.Dir.StoreName()
 	if err := w.switchStore(in, keepLog); err != nil {
-		return errors.Join(err, CloseStore(in.Machine))
+		return errors.Join(err, transfer.CloseStore(in.Machine))
 	}
 	invariant.Check(in.Machine.Applied().Index >= in.At.Index,
 		"a store has gone back to entry %d", in.Machine.Applied().Index)
@@ -146,7 +147,7 @@ func (w *writer) install(in *Incoming, keepLog bool) error {
 // switchStore makes the store of a snapshot the current one on disk, and then resets the log unless keepLog
 // is set. The store's mark of adoption is removed last, so that a start after a crash can complete the reset.
 // The applier must be paused.
-func (w *writer) switchStore(in *Incoming, keepLog bool) error {
+func (w *writer) switchStore(in *transfer.Incoming, keepLog bool) error {
 	n := w.node
 	if keepLog {
 		// Entries that the applier was given are committed and in the log, so they can be replayed.
@@ -194,7 +195,7 @@ func (w *writer) replaceMachine(m *machine.Machine, oldName string, discard bool
 }
 
 // installPlaceholder replaces the store by a placeholder, and returns the name of the old one. It runs on the writer,
-// so no snapshot is adopted meanwhile. See Receiver.RefetchInPlace for the order of the steps.
+// so no snapshot is adopted meanwhile. See transfer.Receiver.RefetchInPlace for the order of the steps.
 func (w *writer) installPlaceholder(cause string) (old string, err error) {
 	n := w.node
 	resume, err := n.applier.park()
@@ -213,7 +214,7 @@ func (w *writer) installPlaceholder(cause string) (old string, err error) {
 	})
 	if err != nil {
 		n.Fail(err) // only the next start can tell which store is current
-		return "", errors.Join(err, CloseStore(placeholder))
+		return "", errors.Join(err, transfer.CloseStore(placeholder))
 	}
 	w.replaceMachine(placeholder, old, true)
 	n.Logger.Warn("the disk has no room for a second store, so this member has deleted its wrong keys first",

@@ -8,6 +8,7 @@ import (
 	"go.uber.org/zap"
 
 	"holdfast/internal/cluster/admission"
+	"holdfast/internal/cluster/proposal"
 	"holdfast/internal/cluster/replica"
 	"holdfast/internal/cluster/space"
 	"holdfast/internal/lib/wakeup"
@@ -58,7 +59,7 @@ func (s *Space) allow(c *command.Command) error {
 			return nil
 		}
 	}
-	n.limited.Report(RefusedForSpace, c.User, c.Demand)
+	n.limited.Report(proposal.RefusedForSpace, c.User, c.Demand)
 	return ErrNoSpace
 }
 

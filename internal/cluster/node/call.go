@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 
+	"holdfast/internal/cluster/snapshot/transfer"
 	"holdfast/internal/lib/ident"
 )
 
@@ -42,9 +43,9 @@ var ErrStarting = errors.New("this member is still starting")
 func (p *Peers) Call(ctx context.Context, from ident.MemberID, method string, request []byte) ([]byte, error) {
 	name, argument, _ := strings.Cut(method, " ")
 	switch name {
-	case CallSnapshot:
+	case transfer.CallSnapshot:
 		return p.node.sender.AnswerFetch(from, request)
-	case CallPieces:
+	case transfer.CallPieces:
 		return p.node.Snapshots.AnswerPieces(from, request)
 	case CallLead:
 		return []byte(p.refusalToLead(ctx, request)), nil

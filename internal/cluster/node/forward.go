@@ -7,6 +7,7 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.uber.org/zap"
 
+	"holdfast/internal/cluster/proposal"
 	"holdfast/internal/cluster/transport"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
@@ -156,7 +157,7 @@ func (l *loopState) admitForwards() {
 		for i := range a.commands {
 			c := &a.commands[i]
 			switch {
-			case len(c.Payload) > int(l.node.Settings.MaxRequestBytes) && !IsPriority(c):
+			case len(c.Payload) > int(l.node.Settings.MaxRequestBytes) && !proposal.IsPriority(c):
 				l.rejectForward(a.from, rejectError, a.term, ErrRequestTooLarge.Error(), []uint64{c.Origin.Sequence})
 			case l.node.Space.rejects(c):
 				l.rejectForward(a.from, rejectError, a.term, ErrNoSpace.Error(), []uint64{c.Origin.Sequence})

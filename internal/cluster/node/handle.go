@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 
+	"holdfast/internal/cluster/maintenance"
 	"holdfast/internal/state/machine"
 	"holdfast/internal/state/mvcc"
 	"holdfast/internal/storage/store"
@@ -18,14 +19,14 @@ type Handle struct {
 	ctx    context.Context
 	cancel context.CancelCauseFunc
 
-	jobs *Jobs
+	jobs *maintenance.Jobs
 }
 
 // newHandle returns the handle of the store of m.
-func newHandle(life context.Context, jobs JobsConfig, m *machine.Machine) *Handle {
+func newHandle(life context.Context, jobs maintenance.JobsConfig, m *machine.Machine) *Handle {
 	h := &Handle{DB: m.DB(), KV: m.KV()}
 	h.ctx, h.cancel = context.WithCancelCause(life)
-	h.jobs = NewJobs(h.ctx, jobs, m)
+	h.jobs = maintenance.NewJobs(h.ctx, jobs, m)
 	return h
 }
 

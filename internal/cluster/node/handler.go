@@ -34,7 +34,7 @@ func (p *Peers) Unreachable(id ident.MemberID) {
 	})
 }
 
-// Snapshot accepts a snapshot that another member offers; see Receiver.Accept.
+// Snapshot accepts a snapshot that another member offers; see transfer.Receiver.Accept.
 func (p *Peers) Snapshot(from ident.MemberID, m *raftpb.Message, id uint64) (transport.Sink, error) {
 	if p.IsRemoved(from) {
 		return nil, ErrRemoved

@@ -21,7 +21,9 @@ import (
 
 	"go.etcd.io/raft/v3"
 
+	"holdfast/internal/cluster/proposal"
 	"holdfast/internal/cluster/replica"
+	"holdfast/internal/cluster/snapshot/transfer"
 	"holdfast/internal/cluster/transport"
 	"holdfast/internal/lib/clock"
 	"holdfast/internal/lib/ident"
@@ -42,10 +44,10 @@ type leaderTerm struct {
 type loopState struct {
 	node           *Node
 	state          replica.State
-	postponed      *replica.Append   // a new commit index that waits for the next append or tick
-	batch          []*Proposal       // the proposals of the entry being packed, or of the forward
-	entry          []byte            // reused memory for that entry
-	forwardedBatch []command.Command // commands of other members in the same entry
+	postponed      *replica.Append      // a new commit index that waits for the next append or tick
+	batch          []*proposal.Proposal // the proposals of the entry being packed, or of the forward
+	entry          []byte               // reused memory for that entry
+	forwardedBatch []command.Command    // commands of other members in the same entry
 	finished       []replica.Work
 	tasks          []func(*loopState) error
 	urgent         []transport.Message
@@ -77,8 +79,8 @@ type loopState struct {
 	elections     electionEvents
 	failing       bool // nothing is appended or applied any more; see transferAfterFailure
 
-	adopting       ident.Position // position of the last snapshot that raft accepted
-	earlySnapshots []*Incoming    // complete snapshots of an older term that wait until the new leader is known
+	adopting       ident.Position       // position of the last snapshot that raft accepted
+	earlySnapshots []*transfer.Incoming // complete snapshots of an older term that wait until the new leader is known
 
 	stopAt    time.Duration // when the member stops because it was removed; 0 if it was not
 	stopCause error         // the reason
@@ -354,7 +356,7 @@ func (l *loopState) dropReason() rejectReason {
 }
 
 // encode builds the entry. The result is valid until the next call.
-func (l *loopState) encode(batch []*Proposal, forwarded []command.Command) []byte {
+func (l *loopState) encode(batch []*proposal.Proposal, forwarded []command.Command) []byte {
 	size := command.EntryHeaderBytes
 	for _, p := range batch {
 		size += command.CommandBytes(&p.Command)
@@ -424,7 +426,7 @@ func (l *loopState) dispatch() error {
 				continue
 			}
 			if at := w.Snapshot.GetMetadata(); at != nil {
-				l.adopting = PositionOf(at)
+				l.adopting = transfer.PositionOf(at)
 			}
 			l.queueAppend(w)
 		case *replica.Apply:

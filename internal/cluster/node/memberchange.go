@@ -11,6 +11,7 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.uber.org/zap"
 
+	"holdfast/internal/cluster/proposal"
 	"holdfast/internal/cluster/replica"
 	"holdfast/internal/lib/event"
 	"holdfast/internal/lib/ident"
@@ -43,8 +44,8 @@ func (n *Node) ChangeMembersAsLeader(ctx context.Context, change command.MemberC
 var errConnectedAgain = errors.New("the member to remove is connected again")
 
 // dropLeaderChanges fails the changes of ChangeMembersAsLeader in a batch that is about to be forwarded, and returns the rest.
-func (l *loopState) dropLeaderChanges(batch []*Proposal, term ident.Term) []*Proposal {
-	return slices.DeleteFunc(batch, func(p *Proposal) bool {
+func (l *loopState) dropLeaderChanges(batch []*proposal.Proposal, term ident.Term) []*proposal.Proposal {
+	return slices.DeleteFunc(batch, func(p *proposal.Proposal) bool {
 		own := p.Command.Kind == command.KindMemberChange && p.Command.AuthRevision == command.ByLeader
 		if own {
 			l.node.queue.Fail([]uint64{p.Command.Origin.Sequence}, term, ErrNotLeader)
@@ -123,8 +124,8 @@ func (c *memberChanges) add(term ident.Term, cmd command.Command) {
 }
 
 // extractMemberChanges moves membership changes out of a batch. Such a change always has an entry of its own.
-func (l *loopState) extractMemberChanges(batch []*Proposal, term ident.Term) []*Proposal {
-	return slices.DeleteFunc(batch, func(p *Proposal) bool {
+func (l *loopState) extractMemberChanges(batch []*proposal.Proposal, term ident.Term) []*proposal.Proposal {
+	return slices.DeleteFunc(batch, func(p *proposal.Proposal) bool {
 		change := p.Command.Kind == command.KindMemberChange
 		if change {
 			l.memberChanges.add(term, p.Command)

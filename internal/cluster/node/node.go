@@ -10,7 +10,7 @@
 //	flusher  the disk: flushes the store so that the log can be truncated, and checks free space
 //
 // Other goroutines run in the background. The preparer creates the next segment of the log. Sweeper, reclaimer and
-// indexer belong to one store (package maintenance). The goroutine "stores" sends snapshots and removes stores that were
+// indexer belong to one store (maintenance). The goroutine "stores" sends snapshots and removes stores that were
 // replaced. The lookahead answers committed renewals of leases while the applier is behind. The monitor decides
 // the member's health, and the goroutine "successor" asks a voter that should lead whether it can. The counter
 // finds out which of the waiting writes scan only a few keys.
@@ -63,7 +63,9 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"holdfast/internal/cluster/nodeerror"
+	"holdfast/internal/cluster/proposal"
 	"holdfast/internal/cluster/replica"
+	"holdfast/internal/cluster/snapshot/transfer"
 	"holdfast/internal/cluster/watch"
 	"holdfast/internal/config"
 	"holdfast/internal/lib/clock"
@@ -116,8 +118,8 @@ type Config struct {
 
 	Writers *throttle.Writers // learns when callers wait for the log or the applier; nil means a new one
 
-	Stores         *Stores // where snapshots from other members become stores; nil refuses them
-	SnapshotTables uint64  // approximate size of a table of an arriving snapshot; 0 means 64 MiB
+	Stores         *transfer.Stores // where snapshots from other members become stores; nil refuses them
+	SnapshotTables uint64           // approximate size of a table of an arriving snapshot; 0 means 64 MiB
 
 	BeforeApply func() // called by the applier before each run of entries; tests use it to delay them; may be nil
 
@@ -147,13 +149,13 @@ type Node struct {
 	Config
 
 	Peers      Peers
-	Snapshots  *Receiver
+	Snapshots  *transfer.Receiver
 	Space      Space
 	Trust      TrustState
 	TokenUses  TokenUses
 	AlarmCheck AlarmCheck
 
-	queue     *Queue
+	queue     *proposal.Queue
 	reads     readQueue
 	inbox     inbox                                   // messages from other members
 	loopTasks mailbox.Mailbox[func(*loopState) error] // other tasks for the loop; see Node.runOnLoop
@@ -162,14 +164,14 @@ type Node struct {
 	flusher   flusher
 	applier   applier
 	lookahead lookahead
-	stores    *SideStores
-	sender    *Sender
+	stores    *transfer.SideStores
+	sender    *transfer.Sender
 	time      timekeeper
 	monitor   monitor
 	hub       *watch.Hub
 	metrics   *metrics
 
-	limited Reporter
+	limited proposal.Reporter
 	purging *semaphore.Weighted // held during a purge
 	ids     atomic.Uint64       // see NewID
 
@@ -217,8 +219,8 @@ func New(c Config) *Node {
 	n.current.Store(newHandle(n.life, n.jobsConfig(), m))
 	quota, _ := s.Quota()
 	n.Space = Space{node: n, Quota: quota, wanted: make(chan struct{}, 1)}
-	n.limited = Reporter{Member: c.Identity.Member, Now: n.now, Logger: c.Logger, Events: c.Events}
-	n.queue = NewQueue(QueueConfig{
+	n.limited = proposal.Reporter{Member: c.Identity.Member, Now: n.now, Logger: c.Logger, Events: c.Events}
+	n.queue = proposal.NewQueue(proposal.QueueConfig{
 		Member: c.Identity.Member, Boot: c.Boot, Timeout: n.requestTimeout(),
 		MaxCount: int(s.MaxPendingRequests), MaxBytes: int(s.MaxPendingBytes),
 		Now: n.now, Load: n.applier.load, Corrupt: n.Corrupt, NoSpace: n.Space.refusesGrowth,
@@ -282,7 +284,7 @@ func (n *Node) Run(ctx context.Context) error {
 		"checker":     func() { n.Checker.Run(running) },
 		"monitor":     n.monitor.run,
 		"successor":   func() { n.monitor.askSuccessors(running) },
-		"stores":      func() { Run(n.sender, n.Snapshots) },
+		"stores":      func() { transfer.Run(n.sender, n.Snapshots) },
 	} {
 		start(name, func() error {
 			run()

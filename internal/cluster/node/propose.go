@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"holdfast/internal/cluster/proposal"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/wakeup"
 	"holdfast/internal/state/command"
@@ -68,12 +69,15 @@ func (n *Node) Propose(ctx context.Context, c command.Command) (machine.Reply, e
 		return machine.Reply{}, err
 	}
 	reply, err := n.queue.Wait(ctx, p)
-	if err == nil && n.Corrupt() && !IsInternal(&c) {
+	if err == nil && n.Corrupt() && !proposal.IsInternal(&c) {
 		// The reply comes from a state that was found to be wrong in the meantime.
 		return machine.Reply{}, ErrCorrupt
 	}
 	return reply, err
 }
+
+// Caller receives the outcome of ProposeAsync.
+type Caller = proposal.Caller
 
 // ProposeAsync is Propose for a client's command whose caller does not block. It calls
 // caller.OnResult, possibly before it returns.
@@ -100,7 +104,7 @@ func (n *Node) proposeWithinAllowance(caller Caller, c command.Command) {
 }
 
 // askAllowance asks the allowance about the writes that have left the queue because space ran out before their turn.
-func (n *Node) askAllowance(writes []*Proposal) {
+func (n *Node) askAllowance(writes []*proposal.Proposal) {
 	defer n.Recover("allowance")
 	n.Space.announce()
 	for _, p := range writes {
@@ -112,12 +116,12 @@ func (n *Node) askAllowance(writes []*Proposal) {
 // enqueue puts a command into the queue with its origin and deadline, and wakes the loop. It refuses a client's command
 // that is too large, or any while the state is not trusted. caller is nil if the proposer blocks for the reply.
 // allowed says that the allowance has counted the command.
-func (n *Node) enqueue(c command.Command, caller Caller, allowed bool) (*Proposal, error) {
-	if n.Corrupt() && !IsInternal(&c) {
+func (n *Node) enqueue(c command.Command, caller Caller, allowed bool) (*proposal.Proposal, error) {
+	if n.Corrupt() && !proposal.IsInternal(&c) {
 		return nil, ErrCorrupt
 	}
 	// The limit is for commands of clients.
-	if len(c.Payload) > int(n.Settings.MaxRequestBytes) && !IsPriority(&c) {
+	if len(c.Payload) > int(n.Settings.MaxRequestBytes) && !proposal.IsPriority(&c) {
 		return nil, ErrRequestTooLarge
 	}
 	p, first, err := n.queue.Propose(c, caller, allowed)

@@ -10,6 +10,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"holdfast/internal/cluster/node"
+	"holdfast/internal/cluster/snapshot/transfer"
 	"holdfast/internal/lib/ident"
 )
 
@@ -24,7 +25,7 @@ func (promising) Call(context.Context, ident.MemberID, string, []byte) ([]byte, 
 func TestRefetchNeverOffered(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		_, all := seats(t, 3, func(c *node.Config) {
-			c.Stores, c.Transport = new(node.Stores), promising{c.Transport.(*end)}
+			c.Stores, c.Transport = new(transfer.Stores), promising{c.Transport.(*end)}
 		})
 		asking := others(all, leader(t, all))[0]
 		ctx, cancel := context.WithTimeout(context.Background(), time.Hour)
@@ -32,7 +33,7 @@ func TestRefetchNeverOffered(t *testing.T) {
 		started := time.Now()
 		err := asking.Snapshots.Refetch(ctx)
 		took := time.Since(started)
-		if !errors.Is(err, node.ErrRefetch) || took < node.OfferTimeout || took > 2*node.OfferTimeout {
+		if !errors.Is(err, transfer.ErrRefetch) || took < transfer.OfferTimeout || took > 2*transfer.OfferTimeout {
 			t.Errorf("after %v: %v", took, err)
 		}
 		if asking.Snapshots.Refetching() {
@@ -62,14 +63,14 @@ func TestRefetchOfferRefused(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		var asking *node.Node
 		_, all := seats(t, 3, func(c *node.Config) {
-			c.Stores, c.Transport = new(node.Stores), outdated{c.Transport.(*end), &asking}
+			c.Stores, c.Transport = new(transfer.Stores), outdated{c.Transport.(*end), &asking}
 		})
 		a := others(all, leader(t, all))[0]
 		asking = a.Node
 		ctx, cancel := context.WithTimeout(context.Background(), time.Hour)
 		defer cancel()
 		started := time.Now()
-		if err := a.Snapshots.Refetch(ctx); !errors.Is(err, node.ErrRefetch) || time.Since(started) > time.Second {
+		if err := a.Snapshots.Refetch(ctx); !errors.Is(err, transfer.ErrRefetch) || time.Since(started) > time.Second {
 			t.Errorf("after %v: %v", time.Since(started), err)
 		}
 	})

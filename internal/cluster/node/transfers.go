@@ -3,21 +3,22 @@ package node
 import (
 	"go.etcd.io/raft/v3/raftpb"
 
+	"holdfast/internal/cluster/snapshot/transfer"
 	"holdfast/internal/lib/ident"
 )
 
 // initTransfers creates the parts that send and receive snapshots, and connects them with the loop and the writer.
 func (n *Node) initTransfers() {
-	member := Member{
+	member := transfer.Member{
 		Identity: n.Identity, Life: n.life, Clock: n.Clock, Logger: n.Logger,
 		Space: n.Space.Verdict, NewID: n.NewID, Call: n.Transport.Call,
-		Raft: func() RaftState {
+		Raft: func() transfer.RaftState {
 			s := n.Status()
-			return RaftState{Term: s.Term, Leader: s.Leader, Leading: s.Leading, Commit: s.Index}
+			return transfer.RaftState{Term: s.Term, Leader: s.Leader, Leading: s.Leading, Commit: s.Index}
 		},
 	}
-	n.stores = NewSideStores(member, n.Stores, n.FS)
-	n.sender = NewSender(SenderConfig{
+	n.stores = transfer.NewSideStores(member, n.Stores, n.FS)
+	n.sender = transfer.NewSender(transfer.SenderConfig{
 		Member: member, MaxSending: int(n.Settings.MaxSnapshotsSending), MaxAge: n.Settings.SnapshotMaxAge,
 		WithStore: n.WithStore, Send: n.Transport.SendSnapshot,
 		Wrong:      func() bool { return n.Trust.atLeast(Wrong) },
@@ -29,10 +30,10 @@ func (n *Node) initTransfers() {
 			})
 		},
 	})
-	n.Snapshots = NewReceiver(ReceiverConfig{
+	n.Snapshots = transfer.NewReceiver(transfer.ReceiverConfig{
 		Member: member, Stores: n.stores, TableBytes: n.SnapshotTables, Reserve: n.MinFreeBytes,
 		Bytes: n.metrics.snapshotBytes, Fail: n.Fail,
-		Complete: func(in *Incoming) { n.runOnLoop(func(l *loopState) error { return l.offerToRaft(in) }) },
+		Complete: func(in *transfer.Incoming) { n.runOnLoop(func(l *loopState) error { return l.offerToRaft(in) }) },
 		Late:     func(m *raftpb.Message) { n.runOnLoop(func(l *loopState) error { return l.receiveRaft(m) }) },
 		InstallPlaceholder: func(cause string) (string, error) {
 			var old string

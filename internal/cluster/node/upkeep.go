@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"holdfast/internal/cluster/maintenance"
 	"holdfast/internal/lib/clock"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/mvcc"
@@ -14,8 +15,8 @@ import (
 // Package maintenance works on one store. These functions apply it to the store that is current.
 
 // jobsConfig returns what the maintenance of each store gets.
-func (n *Node) jobsConfig() JobsConfig {
-	return JobsConfig{
+func (n *Node) jobsConfig() maintenance.JobsConfig {
+	return maintenance.JobsConfig{
 		Clock: n.Clock, Logger: n.Logger, Writers: n.Writers,
 		SweepPause: n.Settings.CompactionSleepInterval, Sweeping: n.Sweeping,
 		Space: n.Space.Verdict, CheckSpace: n.Space.requestCheck, Damaged: n.Damaged,
@@ -54,7 +55,7 @@ func (n *Node) AwaitReclaimed(ctx context.Context) error {
 		if done, err := n.reclaimed(full); done || err != nil {
 			return err
 		}
-		if err := clock.Sleep(ctx, n.Clock, MeterInterval); err != nil {
+		if err := clock.Sleep(ctx, n.Clock, maintenance.MeterInterval); err != nil {
 			return err
 		}
 	}
@@ -88,22 +89,22 @@ func (n *Node) MayPin() int64 {
 	return n.current.Load().jobs.Garbage().MayPin()
 }
 
-// Purge is Jobs.Purge for the current store. Purges run one at a time. It also has the errors of ReadIndex.
-func (n *Node) Purge(ctx context.Context) (Purged, error) {
+// Purge is maintenance.Jobs.Purge for the current store. Purges run one at a time. It also has the errors of ReadIndex.
+func (n *Node) Purge(ctx context.Context) (maintenance.Purged, error) {
 	// A member that lags would otherwise purge before it has applied the compaction.
 	if err := n.ReadIndex(ctx); err != nil {
-		return Purged{}, err
+		return maintenance.Purged{}, err
 	}
 	if err := n.purging.Acquire(ctx, 1); err != nil {
-		return Purged{}, fmt.Errorf("wait for another purge: %w", err)
+		return maintenance.Purged{}, fmt.Errorf("wait for another purge: %w", err)
 	}
 	defer n.purging.Release(1)
 	h, err := n.Hold()
 	if err != nil {
-		return Purged{}, err
+		return maintenance.Purged{}, err
 	}
 	defer h.Release()
-	return h.jobs.Purge(ctx, PurgeOptions{
+	return h.jobs.Purge(ctx, maintenance.PurgeOptions{
 		Reserve: n.MinFreeBytes, Corrupt: n.Corrupt, Applied: n.Applied, Followers: n.Followers,
 		BeginLog:          func() error { return n.writer.do(n.Replica.Log().BeginPurge) },
 		ContinueLog:       func(through ident.Index) (bool, error) { return n.writer.continuePurge(through, h) },

@@ -36,6 +36,7 @@ import (
 	"holdfast/internal/cluster/peerlist"
 	"holdfast/internal/cluster/replica"
 	"holdfast/internal/cluster/revtime"
+	"holdfast/internal/cluster/snapshot/transfer"
 	"holdfast/internal/cluster/survey"
 	"holdfast/internal/config"
 	"holdfast/internal/feature/audit/auditlog"
@@ -275,7 +276,7 @@ func (m *Core) open() error {
 			return err
 		}
 	}
-	stores := node.NewStores(dir, m.openStoreAndMachine)
+	stores := transfer.NewStores(dir, m.openStoreAndMachine)
 	m.guard = integrity.New(integrity.Config{
 		Logger:        m.o.Logger.Named("integrity"),
 		Metrics:       integrity.NewMetrics(m.o.Registerer),

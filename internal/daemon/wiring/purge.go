@@ -7,12 +7,12 @@ import (
 	"io/fs"
 	"slices"
 
-	"holdfast/internal/cluster/node"
+	"holdfast/internal/cluster/maintenance"
 )
 
 // Purge has the node remove deleted values from this member's files. holders describes each place known to this member
 // that may still contain some, such as the history or the archive (the continuous backup).
-func (m *Core) Purge(ctx context.Context) (purged node.Purged, holders []string, err error) {
+func (m *Core) Purge(ctx context.Context) (purged maintenance.Purged, holders []string, err error) {
 	if purged, err = m.node.Purge(ctx); err != nil {
 		return purged, nil, err
 	}

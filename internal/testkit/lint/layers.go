@@ -56,6 +56,12 @@ var machineParts = []string{"internal/state/auth", "internal/state/changelog", "
 // commandParts are the packages from which commands are built.
 var commandParts = []string{"internal/cli/cmdline", "internal/cli/connect", "internal/cli/keyfile", "internal/cli/output", "internal/cli/terminal"}
 
+// nodeParts are the packages that the node is built from.
+var nodeParts = []string{
+	"internal/cluster/admission", "internal/cluster/health", "internal/cluster/maintenance",
+	"internal/cluster/proposal", "internal/cluster/snapshot", "internal/cluster/space",
+}
+
 // bans are imports that the order of the layers would permit. They also apply through other packages
 // of the product. The entries of to are directories of the product or import paths of libraries.
 var bans = []struct {
@@ -66,6 +72,7 @@ var bans = []struct {
 	{[]string{"."}, []string{"github.com/spf13/cobra", "github.com/olekukonko/tablewriter"}, "a program that embeds a member does not link the command line"},
 	{[]string{"internal/cli"}, []string{"internal/api/server", "internal/api/access", "internal/api/locks", "internal/daemon"}, "a command uses the API, like any other client"},
 	{commandParts, []string{"internal/cli/client", "internal/cli/admin"}, "what the commands share knows none of them"},
+	{nodeParts, []string{"internal/cluster/node"}, "a part of the node gets what it needs, not the whole node"},
 	{deterministic, []string{"net", "math/rand", "crypto/rand", "google.golang.org/grpc", "go.uber.org/zap"}, "messages, random numbers and log lines are passed in and out (I5)"},
 }
 

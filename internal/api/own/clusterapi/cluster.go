@@ -8,6 +8,7 @@ import (
 	"holdfast/internal/api/access"
 	"holdfast/internal/api/server"
 	"holdfast/internal/cluster/integrity"
+	"holdfast/internal/cluster/maintenance"
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/listener"
@@ -29,7 +30,7 @@ type Options struct {
 	RepairMember func(ctx context.Context, member uint64) error
 	// Purge removes compacted values from the member's files. It also returns a sentence for each thing
 	// that may still hold them. It may be nil.
-	Purge func(context.Context) (node.Purged, []string, error)
+	Purge func(context.Context) (maintenance.Purged, []string, error)
 	// VersionStatus returns the machine version of the cluster and what its members support. It may be nil.
 	VersionStatus func() node.VersionStatus
 }
