@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"holdfast/internal/cluster/nodeerror"
+	"holdfast/internal/cluster/replica"
 	"holdfast/internal/cluster/snapshot/transfer"
 	"holdfast/internal/lib/event"
 	"holdfast/internal/lib/ident"
@@ -43,15 +44,30 @@ func (a *applier) park() (resume func(), err error) {
 	p := pauseRequest{make(chan struct{}), make(chan struct{})}
 	select {
 	case a.pause <- p:
-	case <-a.node.stop:
+	case <-a.stop:
 		return nil, nodeerror.ErrStopping
 	}
 	select {
 	case <-p.parked:
 		return func() { close(p.resume) }, nil
-	case <-a.node.failed: // perhaps it was the applier that failed
+	case <-a.shared.failed: // perhaps it was the applier that failed
 		return nil, nodeerror.ErrStopping
 	}
+}
+
+// adopter replaces the member's store. Its methods run on the writer's goroutine.
+type adopter struct {
+	*env
+	replica   *replica.Replica
+	applier   *applier
+	snapshots *transfer.Receiver
+	dir       *transfer.Stores
+	stores    *transfer.SideStores
+	space     *Space
+	trust     *TrustState
+
+	replaceMachine func(m *machine.Machine, oldName string, discard bool) // see Node.replaceMachine
+	fail           func(error)                                            // Node.Fail
 }
 
 // offerToRaft offers a complete snapshot to raft. raft does not accept it if it has come further in the meantime or
@@ -59,8 +75,8 @@ func (a *applier) park() (resume func(), err error) {
 func (l *loopState) offerToRaft(in *transfer.Incoming) error {
 	l.adopting = ident.Position{} // an earlier snapshot may have had the same position
 	m := in.Message
-	now := l.node.Replica.State()
-	if ident.Term(m.GetTerm()) < now.Term && now.Leader != l.node.Identity.Member && !in.Requested() {
+	now := l.replica.State()
+	if ident.Term(m.GetTerm()) < now.Term && now.Leader != l.self && !in.Requested() {
 		// Another leader has been elected in the meantime, and raft would drop the snapshot because
 		// of its old term. But what was committed before is also in the new leader's log, so the
 		// snapshot is as good as one from that leader. Present it as such.
@@ -77,35 +93,34 @@ func (l *loopState) offerToRaft(in *transfer.Incoming) error {
 	if err := l.dispatch(); err != nil {
 		return err
 	}
-	if l.adopting != in.At && l.node.Snapshots.Declined(in) {
-		l.node.writer.tasks.Put(func() error { return l.node.writer.adoptFetched(in) })
+	if l.adopting != in.At && l.snapshots.Declined(in) {
+		l.writer.tasks.Put(func() error { return l.writer.adopter.adoptFetched(in) })
 	}
 	return nil
 }
 
 // adopt replaces the store by that of the snapshot that raft has accepted.
-func (w *writer) adopt(meta *raftpb.SnapshotMetadata) error {
-	in, err := w.node.Snapshots.Claim(transfer.PositionOf(meta))
+func (a *adopter) adopt(meta *raftpb.SnapshotMetadata) error {
+	in, err := a.snapshots.Claim(transfer.PositionOf(meta))
 	if err != nil {
 		return err
 	}
-	return w.install(in, false)
+	return a.install(in, false)
 }
 
 // adoptFetched installs a snapshot that this member has requested to replace its untrusted state. raft did
 // not need it, so the log is kept, and must contain the snapshot's last entry. It runs on the log's writer,
 // so the log does not change meanwhile.
-func (w *writer) adoptFetched(in *transfer.Incoming) error {
-	n := w.node
-	if _, err := n.Snapshots.Claim(in.At); err != nil {
+func (a *adopter) adoptFetched(in *transfer.Incoming) error {
+	if _, err := a.snapshots.Claim(in.At); err != nil {
 		return err
 	}
-	if term, err := n.Replica.Log().Term(in.At.Index); err == nil && term == in.At.Term {
-		return w.install(in, true)
+	if term, err := a.replica.Log().Term(in.At.Index); err == nil && term == in.At.Term {
+		return a.install(in, true)
 	}
 	err := fmt.Errorf("the log does not continue the snapshot at entry %d of term %d; try again",
 		in.At.Index, in.At.Term)
-	n.Logger.Warn("the state of the leader cannot be installed", zap.Error(err))
+	a.logger.Warn("the state of the leader cannot be installed", zap.Error(err))
 	in.Reject(err)
 	return nil
 }
@@ -113,32 +128,31 @@ func (w *writer) adoptFetched(in *transfer.Incoming) error {
 // install replaces the member's store by that of a received snapshot, while the applier is paused. The log is
 // reset to begin after the snapshot. With keepLog it stays instead, and the entries that were already applied
 // are replayed on the new store.
-func (w *writer) install(in *transfer.Incoming, keepLog bool) error {
-	n := w.node
-	n.metrics.snapshotApplying.Inc()
-	defer n.metrics.snapshotApplying.Dec()
-	resume, err := n.applier.park()
+func (a *adopter) install(in *transfer.Incoming, keepLog bool) error {
+	a.metrics.snapshotApplying.Inc()
+	defer a.metrics.snapshotApplying.Dec()
+	resume, err := a.applier.park()
 	if err != nil {
 		return errors.Join(err, transfer.CloseStore(in.Machine))
 	}
 	defer resume()
-	old := n.Stores.Dir.StoreName()
-	if err := w.switchStore(in, keepLog); err != nil {
+	old := a.dir.Dir.StoreName()
+	if err := a.switchStore(in, keepLog); err != nil {
 		return errors.Join(err, transfer.CloseStore(in.Machine))
 	}
 	invariant.Check(in.Machine.Applied().Index >= in.At.Index,
 		"a store has gone back to entry %d", in.Machine.Applied().Index)
 	applied := in.Machine.State()
-	w.replaceMachine(in.Machine, old, false)
-	n.metrics.snapshotsAdopted.Inc()
-	n.Events.Report(event.Snapshot, "%v replaced its store by a snapshot from another member, at revision %d",
-		n.Identity.Member, applied.Revision)
-	n.Logger.Info("installed a snapshot", zap.Uint64("index", uint64(applied.Position.Index)),
+	a.replaceMachine(in.Machine, old, false)
+	a.metrics.snapshotsAdopted.Inc()
+	a.events.Report(event.Snapshot, "%v replaced its store by a snapshot from another member, at revision %d",
+		a.self, applied.Revision)
+	a.logger.Info("installed a snapshot", zap.Uint64("index", uint64(applied.Position.Index)),
 		zap.Uint64("term", uint64(applied.Position.Term)), zap.Int64("revision", int64(applied.Revision)))
 	if in.Requested() {
 		// A repair ends with entries that confirm the new state, also if the disk is still full. The check limits them.
-		n.Space.entryBytes.Store(math.MaxInt32)
-		n.Space.requestCheck()
+		a.space.entryBytes.Store(math.MaxInt32)
+		a.space.requestCheck()
 	}
 	in.Adopted()
 	return nil
@@ -147,33 +161,58 @@ func (w *writer) install(in *transfer.Incoming, keepLog bool) error {
 // switchStore makes the store of a snapshot the current one on disk, and then resets the log unless keepLog
 // is set. The store's mark of adoption is removed last, so that a start after a crash can complete the reset.
 // The applier must be paused.
-func (w *writer) switchStore(in *transfer.Incoming, keepLog bool) error {
-	n := w.node
+func (a *adopter) switchStore(in *transfer.Incoming, keepLog bool) error {
 	if keepLog {
 		// Entries that the applier was given are committed and in the log, so they can be replayed.
 		// Later entries will reach the applier. It skips those that the new store already has.
-		if err := n.Replica.Replay(in.Machine, n.applier.lastIndex); err != nil {
+		if err := a.replica.Replay(in.Machine, a.applier.lastIndex); err != nil {
 			return fmt.Errorf("apply the log to the state of the leader: %w", err)
 		}
 	}
-	if err := in.Machine.InheritCovered(n.Replica.Machine()); err != nil { // ForgetAdoption flushes it
+	if err := in.Machine.InheritCovered(a.replica.Machine()); err != nil { // ForgetAdoption flushes it
 		return err
 	}
-	if err := n.Stores.Locked(func() error { return n.Stores.Dir.SwitchStore(in.Name) }); err != nil {
+	if err := a.dir.Locked(func() error { return a.dir.Dir.SwitchStore(in.Name) }); err != nil {
 		return fmt.Errorf("install the store of a snapshot: %w", err)
 	}
 	if !keepLog {
-		if err := n.Replica.Log().Reset(in.At); err != nil {
+		if err := a.replica.Log().Reset(in.At); err != nil {
 			return fmt.Errorf("start the log after a snapshot: %w", err)
 		}
 	}
 	return in.Machine.DB().ForgetAdoption()
 }
 
+// installPlaceholder replaces the store by a placeholder, and returns the name of the old one. It runs on the writer,
+// so no snapshot is adopted meanwhile. See transfer.Receiver.RefetchInPlace for the order of the steps.
+func (a *adopter) installPlaceholder(cause string) (old string, err error) {
+	resume, err := a.applier.park()
+	if err != nil {
+		return "", err
+	}
+	defer resume()
+	name, placeholder, err := a.stores.CreatePlaceholder(a.replica.Machine())
+	if err != nil {
+		return "", err
+	}
+	a.trust.SetDiscarding(true)
+	err = a.dir.Locked(func() error {
+		old = a.dir.Dir.StoreName()
+		return a.dir.Dir.SwitchToDamagedStore(name, cause)
+	})
+	if err != nil {
+		a.fail(err) // only the next start can tell which store is current
+		return "", errors.Join(err, transfer.CloseStore(placeholder))
+	}
+	a.replaceMachine(placeholder, old, true)
+	a.logger.Warn("the disk has no room for a second store, so this member has deleted its wrong keys first",
+		zap.String("store", old))
+	return old, nil
+}
+
 // replaceMachine makes m the current machine for all readers. The applier must be parked. oldName
 // is the directory of the previous store. With discard, no entries are applied to m.
-func (w *writer) replaceMachine(m *machine.Machine, oldName string, discard bool) {
-	n := w.node
+func (n *Node) replaceMachine(m *machine.Machine, oldName string, discard bool) {
 	old := n.Replica.Machine()
 	// The snapshot may or may not include the commands that are under way, so their outcome is unknown.
 	n.queue.FailInFlight(ErrTimeoutLeaderLoss)
@@ -191,33 +230,5 @@ func (w *writer) replaceMachine(m *machine.Machine, oldName string, discard bool
 	replaced.cancel(store.ErrReplaced) // the maintenance moves to the new store
 	n.stores.Retire(oldName, old)
 	n.stores.RemoveUnfinished()
-	n.loop.Signal()
-}
-
-// installPlaceholder replaces the store by a placeholder, and returns the name of the old one. It runs on the writer,
-// so no snapshot is adopted meanwhile. See transfer.Receiver.RefetchInPlace for the order of the steps.
-func (w *writer) installPlaceholder(cause string) (old string, err error) {
-	n := w.node
-	resume, err := n.applier.park()
-	if err != nil {
-		return "", err
-	}
-	defer resume()
-	name, placeholder, err := n.stores.CreatePlaceholder(n.Replica.Machine())
-	if err != nil {
-		return "", err
-	}
-	n.Trust.SetDiscarding(true)
-	err = n.Stores.Locked(func() error {
-		old = n.Stores.Dir.StoreName()
-		return n.Stores.Dir.SwitchToDamagedStore(name, cause)
-	})
-	if err != nil {
-		n.Fail(err) // only the next start can tell which store is current
-		return "", errors.Join(err, transfer.CloseStore(placeholder))
-	}
-	w.replaceMachine(placeholder, old, true)
-	n.Logger.Warn("the disk has no room for a second store, so this member has deleted its wrong keys first",
-		zap.String("store", old))
-	return old, nil
+	n.loop.signal()
 }

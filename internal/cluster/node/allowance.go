@@ -11,6 +11,7 @@ import (
 	"holdfast/internal/cluster/proposal"
 	"holdfast/internal/cluster/replica"
 	"holdfast/internal/cluster/space"
+	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/wakeup"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/mvcc"
@@ -45,13 +46,12 @@ type smallWrites struct {
 
 // lacksSpaceFor reports whether c is a client's write that can go on only within the allowance.
 func (s *Space) lacksSpaceFor(c *command.Command) bool {
-	return c.Demand != nil && c.Demand.Growth > 0 && s.node.CheckSpace(c.Demand.Growth) != nil
+	return c.Demand != nil && c.Demand.Growth > 0 && s.admit(c.Demand.Growth) != nil
 }
 
 // allow counts a client's write against the allowance, or returns ErrNoSpace. It may wait for the disk.
 func (s *Space) allow(c *command.Command) error {
-	n := s.node
-	if n.Corrupt() {
+	if s.trust.corrupt() {
 		return ErrCorrupt
 	}
 	if offer := s.clusterOffer(); offer.Open {
@@ -59,15 +59,15 @@ func (s *Space) allow(c *command.Command) error {
 			return nil
 		}
 	}
-	n.limited.Report(proposal.RefusedForSpace, c.User, c.Demand)
+	s.limited.Report(proposal.RefusedForSpace, c.User, c.Demand)
 	return ErrNoSpace
 }
 
 func (s *Space) take(w admission.Write, connection uint64, offer admission.Offer) bool {
 	// Observers must not shrink the share of a voter. They take smaller shares themselves, and the leader checks the
 	// disk's room again for their writes.
-	members, observer := 0, s.node.Status().Observer
-	for _, m := range s.node.Replica.Machine().Members() {
+	members, observer := 0, s.shared.Status().Observer
+	for _, m := range s.replica.Machine().Members() {
 		if observer || !m.Observer {
 			members++
 		}
@@ -75,12 +75,12 @@ func (s *Space) take(w admission.Write, connection uint64, offer admission.Offer
 	members = max(1, members)
 	s.small.mu.Lock()
 	defer s.small.mu.Unlock()
-	return s.small.mu.allowance.Take(w, connection, offer, members, s.node.now())
+	return s.small.mu.allowance.Take(w, connection, offer, members, s.now())
 }
 
 // valueSize is an admission.ValueSize. A key that cannot be read counts as new, which needs the most space.
 func (s *Space) valueSize(key []byte) (size int, exists bool) {
-	view, err := s.node.KV().View()
+	view, err := s.shared.KV().View()
 	if err != nil {
 		return 0, false
 	}
@@ -106,10 +106,9 @@ func (s *Space) allowsForwarded(c *command.Command) bool {
 
 // ownOffer returns what this member allows.
 func (s *Space) ownOffer(v space.Verdict) admission.Offer {
-	n := s.node
-	used := n.applied.Load().LiveBytes
+	used := s.shared.applied.Load().LiveBytes
 	if s.alarmed() { // leases are no live data, but their grants must be bounded too
-		used += command.LeaseGrowth * max(0, int64(n.Leases().Len())-s.small.leasesBefore.Load())
+		used += command.LeaseGrowth * max(0, int64(s.replica.Machine().Leases().Len())-s.small.leasesBefore.Load())
 	}
 	offer := admission.Offer{Open: v.OffersSmall, Quota: admission.QuotaRoom(s.Quota, used)}
 	if room := s.small.disk.Load(); room != nil {
@@ -124,25 +123,25 @@ func (s *Space) ownOffer(v space.Verdict) admission.Offer {
 // clusterOffer returns the tightest offer of this member and all others except observers. It is open if every NOSPACE
 // alarm permits small writes. An alarm of an unknown member or of an older release does not.
 func (s *Space) clusterOffer() admission.Offer {
-	n, v := s.node, s.Verdict()
+	v := s.Verdict()
 	own := s.ownOffer(v)
 	offer := own
 	offer.Open = v.AcceptsSmall
-	n.monitor.mu.Lock()
-	defer n.monitor.mu.Unlock()
-	for _, m := range n.Replica.Machine().Members() {
-		if other, current := n.monitor.mu.health.OfferOf(m.ID); current && !m.Observer {
+	s.monitor.mu.Lock()
+	defer s.monitor.mu.Unlock()
+	for _, m := range s.replica.Machine().Members() {
+		if other, current := s.monitor.mu.health.OfferOf(m.ID); current && !m.Observer {
 			offer.Tighten(other)
 		}
 	}
-	for _, alarm := range n.Replica.Machine().Alarms() {
+	for _, alarm := range s.replica.Machine().Alarms() {
 		if alarm.Type != command.AlarmNoSpace {
 			continue
 		}
 		raiser := own
-		if alarm.Member != n.Identity.Member {
+		if alarm.Member != s.self {
 			// An old report counts here, because the leader soon clears the alarm of a member that is gone.
-			raiser, _ = n.monitor.mu.health.OfferOf(alarm.Member)
+			raiser, _ = s.monitor.mu.health.OfferOf(alarm.Member)
 		}
 		offer.Open = offer.Open && raiser.Open
 		offer.Tighten(raiser)
@@ -152,10 +151,9 @@ func (s *Space) clusterOffer() admission.Offer {
 
 // noteAlarms keeps track of why this member's alarm stands. The record of an alarm does not say that.
 func (s *Space) noteAlarms() {
-	n := s.node
-	starting := !closed(n.ready)
+	starting := !closed(s.shared.ready)
 	if !s.alarmed() || starting {
-		s.small.leasesBefore.Store(int64(n.Leases().Len()))
+		s.small.leasesBefore.Store(int64(s.replica.Machine().Leases().Len()))
 	}
 	switch v := s.Verdict(); {
 	case v.OverQuota:
@@ -173,14 +171,14 @@ func (s *Space) noteAlarms() {
 
 // keepCause brings NoSpaceFile up to date. Only the flusher calls it.
 func (s *Space) keepCause() {
-	ranOut, set := s.small.ranOut.Load(), s.node.NoSpaceFile.Set
+	ranOut, set := s.small.ranOut.Load(), s.noSpaceFile.Set
 	if set == nil || ranOut == s.small.kept {
 		return
 	}
 	s.small.kept = ranOut
 	// A disk without any room refuses the file. That is safe: without it, the member refuses more writes, not fewer.
 	if err := set(ranOut); err != nil {
-		s.node.Logger.Warn("the cause of the alarm NOSPACE cannot be recorded; "+
+		s.logger.Warn("the cause of the alarm NOSPACE cannot be recorded; "+
 			"after a restart, small writes may be refused until the alarm clears", zap.Error(err))
 	}
 }
@@ -188,8 +186,8 @@ func (s *Space) keepCause() {
 // announce has the member's alarm raised or cleared soon. Its offer is sent first, so that the other members have it
 // when they apply the alarm.
 func (s *Space) announce() {
-	wakeup.Signal(s.node.monitor.wake)
-	s.node.AlarmCheck.Trigger()
+	wakeup.Signal(s.monitor.wake)
+	s.alarmCheck.Trigger()
 }
 
 // countSmallWrites adds the small writes of all members in work to what the disk's allowance has paid for. Large ones
@@ -218,15 +216,15 @@ func (s *Space) countSmallWrites(work []replica.Work) {
 }
 
 // measureAllowance updates the disk's room. Only the flusher calls it.
-func (s *Space) measureAllowance(v space.Verdict) {
-	n, written := s.node, s.small.written.Swap(0)
+func (s *Space) measureAllowance(v space.Verdict, durable ident.Index) {
+	written := s.small.written.Swap(0)
 	if !v.DiskFull {
 		s.small.meter = admission.DiskMeter{}
 		s.small.disk.Store(nil)
 		return
 	}
 	s.small.disk.Store(new(s.small.meter.Measure(admission.DiskFacts{
-		Reserve: int64(n.MinFreeBytes), Free: v.Remainder,
-		Written: written, Unflushed: n.Replica.Log().SizeSince(n.flusher.durable + 1),
+		Reserve: int64(s.minFreeBytes), Free: v.Remainder,
+		Written: written, Unflushed: s.replica.Log().SizeSince(durable + 1),
 	})))
 }

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"strings"
 
-	"holdfast/internal/cluster/snapshot/transfer"
 	"holdfast/internal/lib/ident"
 )
 
@@ -42,19 +41,14 @@ var ErrStarting = errors.New("this member is still starting")
 // Call answers a peer call of another member.
 func (p *Peers) Call(ctx context.Context, from ident.MemberID, method string, request []byte) ([]byte, error) {
 	name, argument, _ := strings.Cut(method, " ")
+	if answer, ok := p.transferCalls[name]; ok {
+		return answer(from, request)
+	}
+	if h, ok := p.callHandlers.Load(name); ok {
+		return h.(CallHandler)(ctx, argument, request)
+	}
 	switch name {
-	case transfer.CallSnapshot:
-		return p.node.sender.AnswerFetch(from, request)
-	case transfer.CallPieces:
-		return p.node.Snapshots.AnswerPieces(from, request)
-	case CallLead:
-		return []byte(p.refusalToLead(ctx, request)), nil
-	case CallHash:
-		return p.node.Checker.Hash(ctx, request)
 	case CallReport, CallBusy, CallRecord, CallRenew, CallAssure, CallMayRenew, CallTimeline, CallRepair, CallFollow:
-		if h, ok := p.callHandlers.Load(name); ok {
-			return h.(CallHandler)(ctx, argument, request)
-		}
 		return nil, ErrStarting
 	}
 	return nil, fmt.Errorf("this member knows no question %q; it runs another version of Holdfast", method)

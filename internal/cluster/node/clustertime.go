@@ -22,6 +22,11 @@ import (
 
 // timekeeper is the state that lets an idle leader log the time rarely.
 type timekeeper struct {
+	*env
+	shared *published
+	trust  *TrustState
+	loop   *loopInput
+
 	reported atomic.Pointer[reportedTime] // nil before the first report of a leader
 	settled  atomic.Pointer[settledTime]  // nil before the first one
 	wanted   atomic.Bool                  // make an entry even if no proposal waits; see LogTime
@@ -48,12 +53,14 @@ func (r *reportedTime) validAt(applied ident.Position) bool {
 
 // ClusterTime returns the cluster time in nanoseconds. leading reports that this member leads and its tasks have begun.
 // Then the result is the time that a new entry would carry. Otherwise it is that of the last applied entry or report.
-func (n *Node) ClusterTime() (elapsed uint64, leading bool) {
-	applied := n.applied.Load()
-	if l := n.leading.Load(); l != nil && l.ready && !n.Trust.atLeast(Accused) {
-		return max(applied.Elapsed, l.elapsed(n.now())), true
+func (n *Node) ClusterTime() (elapsed uint64, leading bool) { return n.time.clusterTime() }
+
+func (k *timekeeper) clusterTime() (elapsed uint64, leading bool) {
+	applied := k.shared.applied.Load()
+	if l := k.shared.leading.Load(); l != nil && l.ready && !k.trust.atLeast(Accused) {
+		return max(applied.Elapsed, l.elapsed(k.now())), true
 	}
-	if r := n.time.reported.Load(); r != nil && r.validAt(applied.Position) {
+	if r := k.reported.Load(); r != nil && r.validAt(applied.Position) {
 		return max(applied.Elapsed, r.elapsed), false
 	}
 	return applied.Elapsed, false
@@ -61,9 +68,11 @@ func (n *Node) ClusterTime() (elapsed uint64, leading bool) {
 
 // LogTime asks for the cluster time to be logged. If this member leads and its last entry is older
 // than 250 ms, the loop makes an entry that carries only the time. LogTime does not wait.
-func (n *Node) LogTime() {
-	if !n.time.wanted.Swap(true) {
-		n.loop.Signal()
+func (n *Node) LogTime() { n.time.requestEntry() }
+
+func (k *timekeeper) requestEntry() {
+	if !k.wanted.Swap(true) {
+		k.loop.signal()
 	}
 }
 
@@ -107,7 +116,7 @@ func (n *Node) mayWithholdTime() bool {
 
 // logTime proposes the time if LogTime has asked for it and this leader has made no entry lately.
 func (l *loopState) logTime() error {
-	if !l.node.time.wanted.Swap(false) || l.state.Role != raft.StateLeader || !l.pacer.mayLogTime(l.node.now()) {
+	if !l.time.wanted.Swap(false) || l.state.Role != raft.StateLeader || !l.pacer.mayLogTime(l.now()) {
 		return nil
 	}
 	if err := l.proposeTime(); err != nil {
@@ -118,11 +127,12 @@ func (l *loopState) logTime() error {
 
 // proposeTime proposes an entry without commands, if this member leads.
 func (l *loopState) proposeTime() error {
-	if _, leading := l.node.ClusterTime(); !leading {
+	if _, leading := l.time.clusterTime(); !leading {
 		return nil
 	}
-	l.pacer.lastEntry = l.node.now()
-	err := l.node.Replica.Propose(command.AppendEntry(nil, &command.Entry{Elapsed: l.elapsed(), Wall: l.node.Clock.Wall().UnixNano()}))
+	l.pacer.lastEntry = l.now()
+	entry := command.Entry{Elapsed: l.elapsed(), Wall: l.clock.Wall().UnixNano()}
+	err := l.replica.Propose(command.AppendEntry(nil, &entry))
 	if errors.Is(err, raft.ErrProposalDropped) {
 		return nil
 	}
@@ -132,19 +142,19 @@ func (l *loopState) proposeTime() error {
 // transfer hands leadership over. raft first gives the successor all entries, so it continues from the present time.
 func (l *loopState) transfer(to ident.MemberID, cause event.Text) {
 	l.reportHandover(to, cause)
-	if l.node.time.withheld.Load() && l.pacer.mayLogTime(l.node.now()) {
+	if l.time.withheld.Load() && l.pacer.mayLogTime(l.now()) {
 		_ = l.proposeTime() // without the entry, the handover costs as much time as a crash
 	}
-	l.node.Replica.Transfer(to)
+	l.replica.Transfer(to)
 }
 
 // logTimeBeforeStop lets a sole voter continue from the present time at its next start.
-func logTimeBeforeStop(n *Node) {
+func (n *Node) logTimeBeforeStop() {
 	now, leading := n.ClusterTime()
 	if !leading || !n.time.withheld.Load() {
 		return
 	}
-	n.runOnLoop((*loopState).proposeTime)
+	n.loop.run((*loopState).proposeTime)
 	for until := n.now() + transferTimeout; n.applied.Load().Elapsed < now && n.now() < until; {
 		_ = clock.Sleep(context.Background(), n.Clock, time.Millisecond)
 	}

@@ -23,35 +23,35 @@ type electionEvents struct {
 
 // explain notes why this member begins an election.
 func (e *electionEvents) explain(l *loopState, format string, leader ident.MemberID) {
-	e.cause, e.explainedAt = event.Textf(format, leader), l.node.now()
+	e.cause, e.explainedAt = event.Textf(format, leader), l.now()
 }
 
 // report reports the current leader, once in each term. Only the winner knows why it has campaigned.
 func (e *electionEvents) report(l *loopState) {
-	n, leader, term := l.node, l.state.Leader, l.state.Term
+	leader, term := l.state.Leader, l.state.Term
 	if leader == 0 || term == e.term {
 		return
 	}
 	out := event.Event{Subject: event.Election(leader, term), Peer: e.leader}
-	if leader == n.Identity.Member {
-		out.Kind, out.What, out.Cause = event.Elected, event.Textf("%v became leader", leader), e.reason(n)
+	if leader == l.self {
+		out.Kind, out.What, out.Cause = event.Elected, event.Textf("%v became leader", leader), e.reason(l.env)
 	} else {
-		out.Kind, out.What = event.LeaderSeen, event.Textf("%v learned that %v is leader", n.Identity.Member, leader)
+		out.Kind, out.What = event.LeaderSeen, event.Textf("%v learned that %v is leader", l.self, leader)
 	}
-	n.Events.Send(out)
+	l.events.Send(out)
 	*e = electionEvents{leader: leader, term: term}
 }
 
 // reason returns why this member has become leader.
-func (e *electionEvents) reason(n *Node) event.Text {
+func (e *electionEvents) reason(n *env) event.Text {
 	// An older explanation belongs to an election that came to nothing.
-	explained := e.cause.Format != "" && n.now()-e.explainedAt < 3*n.Settings.ElectionTimeout
+	explained := e.cause.Format != "" && n.now()-e.explainedAt < 3*n.settings.ElectionTimeout
 	switch {
 	case explained:
 		return e.cause
 	case e.leader == 0:
 		return event.Textf("it found no leader after its start")
-	case e.leader == n.Identity.Member:
+	case e.leader == n.self:
 		return event.Textf("it had lost its majority and found it again")
 	}
 	return event.Textf("the heartbeats of %v had stopped", e.leader)
@@ -59,10 +59,10 @@ func (e *electionEvents) reason(n *Node) event.Text {
 
 // reportHandover reports that this leader asks another member to take over. That member would lead in the next term.
 func (l *loopState) reportHandover(to ident.MemberID, cause event.Text) {
-	l.node.Events.Send(event.Event{
+	l.events.Send(event.Event{
 		Kind:    event.Handover,
 		Subject: event.Election(to, l.state.Term+1),
-		What:    event.Textf("%v asked %v to take over as leader", l.node.Identity.Member, to),
+		What:    event.Textf("%v asked %v to take over as leader", l.self, to),
 		Cause:   cause,
 	})
 }
@@ -76,7 +76,7 @@ type healthEvents struct {
 }
 
 // update reports what has changed since its last call.
-func (h *healthEvents) update(n *Node, state health.State, peers []health.Peer, lost []ident.MemberID) {
+func (h *healthEvents) update(n *env, state health.State, peers []health.Peer, lost []ident.MemberID) {
 	h.updateLinks(n, peers, lost)
 	if state.Fault == h.fault {
 		return
@@ -87,21 +87,21 @@ func (h *healthEvents) update(n *Node, state health.State, peers []health.Peer, 
 	}
 	if h.fault == health.None {
 		lasted := (n.now() - h.since).Round(100 * time.Millisecond)
-		n.Events.Report(event.Healthy, "%v was healthy again after %v", n.Identity.Member, lasted)
+		n.events.Report(event.Healthy, "%v was healthy again after %v", n.self, lasted)
 		return
 	}
 	// One stalled disk causes several faults in turn, of which the first says the most.
 	if before == health.None || before.OfLinks() != h.fault.OfLinks() {
-		n.Events.Report(event.Unhealthy, "%v became unhealthy: %s", n.Identity.Member, state.Reason())
+		n.events.Report(event.Unhealthy, "%v became unhealthy: %s", n.self, state.Reason())
 	}
 }
 
-func (h *healthEvents) updateLinks(n *Node, peers []health.Peer, lost []ident.MemberID) {
+func (h *healthEvents) updateLinks(n *env, peers []health.Peer, lost []ident.MemberID) {
 	if h.works == nil {
 		h.works = map[ident.MemberID]bool{}
 	}
 	report := func(kind event.Kind, format string, peer ident.MemberID) {
-		n.Events.Send(event.Event{Kind: kind, Peer: peer, What: event.Textf(format, n.Identity.Member, peer)})
+		n.events.Send(event.Event{Kind: kind, Peer: peer, What: event.Textf(format, n.self, peer)})
 	}
 	for _, p := range peers {
 		worked, known := h.works[p.ID]

@@ -16,7 +16,7 @@ func (n *Node) SpareReady()                      { n.Space.setSpareError(nil) }
 // HoldLoop stops the loop in its next turn, until release is called.
 func (n *Node) HoldLoop() (release func()) {
 	held, released := make(chan struct{}), make(chan struct{})
-	n.runOnLoop(func(*loopState) error {
+	n.loop.run(func(*loopState) error {
 		close(held)
 		<-released
 		return nil

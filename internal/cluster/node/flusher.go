@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"time"
 
+	"holdfast/internal/cluster/health"
+	"holdfast/internal/cluster/replica"
 	"holdfast/internal/lib/ident"
 )
 
@@ -12,7 +14,17 @@ const flushCheckInterval = time.Second
 
 // flusher flushes the store, has the log truncated, and checks the free disk space.
 type flusher struct {
-	node *Node
+	*env
+	shared  *published
+	replica *replica.Replica
+	space   *Space
+	writer  *writer
+	faultOf func(ident.MemberID) health.Fault // see Peers.FaultOf
+
+	// The limits of the log. Config describes them.
+	flushLogBytes, keepLogBytes int64
+	flushLogEntries             uint64
+	flushInterval, keepLogTime  time.Duration
 
 	store    *Handle         // of the last check
 	durable  ident.Index     // the applied index that the store has flushed
@@ -24,15 +36,15 @@ type flusher struct {
 
 // run checks the log and the free disk space regularly, and after each flush.
 func (k *flusher) run() error {
-	ticker := k.node.Clock.NewTicker(flushCheckInterval)
+	ticker := k.clock.NewTicker(flushCheckInterval)
 	defer ticker.Stop()
-	k.kept, k.moved = followerProgress{}, k.node.now()
+	k.kept, k.moved = followerProgress{}, k.now()
 	for {
-		k.node.Space.check()
+		k.space.check(k.durable)
 		select {
-		case <-k.node.stop:
+		case <-k.stop:
 			return nil
-		case <-k.node.Space.wanted:
+		case <-k.space.wanted:
 			continue
 		case <-k.flushing:
 			k.flushing = nil
@@ -48,7 +60,7 @@ func (k *flusher) run() error {
 // allow. It starts a flush when the unflushed part of the log has become long
 // or old, so that a restart has little to apply again.
 func (k *flusher) checkLog() error {
-	h, err := k.node.Hold()
+	h, err := k.shared.Hold()
 	if err != nil {
 		return err
 	}
@@ -61,21 +73,21 @@ func (k *flusher) checkLog() error {
 	if err != nil {
 		return fmt.Errorf("read the applied index that the store has flushed: %w", err)
 	}
-	applied := k.node.applied.Load().Position.Index
-	if durable.Index != k.durable || !k.node.Space.Verdict().Ample {
-		k.node.Space.storeBytes.Store(int64(h.DB.Measure()))
+	applied := k.shared.applied.Load().Position.Index
+	if durable.Index != k.durable || !k.space.Verdict().Ample {
+		k.space.storeBytes.Store(int64(h.DB.Measure()))
 	}
 	// A store that was fetched anew can be older. The log still holds what follows it.
 	if durable.Index != k.durable || durable.Index == applied {
-		k.durable, k.moved = durable.Index, k.node.now()
+		k.durable, k.moved = durable.Index, k.now()
 	}
-	if next := k.truncateIndex(k.kept, k.truncatable(k.durable)); next > k.through {
+	if next := k.truncateIndex(k.kept, k.shared.truncatable(k.durable)); next > k.through {
 		k.through = next
-		k.node.writer.truncate(next, h)
+		k.writer.truncate(next, h)
 	}
 	// A flush that fails stops the member, and the log has all that it would write.
-	age := k.node.now() - k.moved
-	if k.node.Space.Verdict().DiskFull && h.DB.SpaceToFlush() != nil {
+	age := k.now() - k.moved
+	if k.space.Verdict().DiskFull && h.DB.SpaceToFlush() != nil {
 		age = 0 // only a long log is worth that risk
 	}
 	if k.flushing == nil && k.flushDue(k.durable, applied, age) && h.DB.Free() > 0 {
@@ -86,18 +98,12 @@ func (k *flusher) checkLog() error {
 	return nil
 }
 
-// truncatable returns the index up to which this member no longer needs the log: the store has flushed the entries, and
-// raft knows that they are applied. raft learns that a little later, and reads the entries between when it campaigns.
-func (k *flusher) truncatable(durable ident.Index) ident.Index {
-	return min(durable, ident.Index(k.node.raftApplied.Load()))
-}
-
 // flushDue reports whether the log above the durable index is too long, or its oldest entry too old.
 func (k *flusher) flushDue(durable, applied ident.Index, age time.Duration) bool {
 	if applied <= durable {
 		return false
 	}
-	return k.node.Replica.Log().SizeSince(durable+1) > k.node.FlushLogBytes ||
-		uint64(applied-durable) > k.node.FlushLogEntries ||
-		age > k.node.FlushInterval
+	return k.replica.Log().SizeSince(durable+1) > k.flushLogBytes ||
+		uint64(applied-durable) > k.flushLogEntries ||
+		age > k.flushInterval
 }

@@ -16,8 +16,8 @@ type Follower = replica.Follower
 
 // Followers lists the other members as this leader sees them, ordered by id and at most one tick
 // old. It returns nil on a member that does not lead. The caller must not change the result.
-func (n *Node) Followers() []Follower {
-	if list := n.followers.Load(); list != nil {
+func (p *published) Followers() []Follower {
+	if list := p.followers.Load(); list != nil {
 		return *list
 	}
 	return nil
@@ -26,40 +26,27 @@ func (n *Node) Followers() []Follower {
 // publishFollowers updates the result of Followers. It is called once per tick.
 func (l *loopState) publishFollowers() {
 	if l.state.Role != raft.StateLeader {
-		if l.node.followers.Load() != nil {
-			l.node.followers.Store(nil)
+		if l.shared.followers.Load() != nil {
+			l.shared.followers.Store(nil)
 			clear(l.lastActive)
 		}
 		return
 	}
-	list := l.node.Replica.Followers(nil)
+	list := l.replica.Followers(nil)
 	if l.lastActive == nil {
 		l.lastActive = make(map[ident.MemberID]time.Duration)
 	}
 	for i := range list {
 		f := &list[i]
 		if f.Active {
-			l.lastActive[f.ID] = l.node.now()
+			l.lastActive[f.ID] = l.now()
 		}
 		// Once per election timeout, raft forgets which followers have responded, and learns it again with
 		// the next heartbeat. Bridge that gap.
 		at, seen := l.lastActive[f.ID]
-		f.Active = seen && l.node.now()-at <= l.node.Settings.ElectionTimeout
+		f.Active = seen && l.now()-at <= l.settings.ElectionTimeout
 	}
-	l.node.followers.Store(&list)
-}
-
-// evictable returns the index up to which the log may drop entries from memory. These are applied,
-// and every follower that keeps up has them, so the loop does not have to read files to send them.
-// The log also limits its memory by itself.
-func (k *flusher) evictable() ident.Index {
-	through := k.node.applied.Load().Position.Index
-	for _, f := range k.node.Followers() {
-		if f.State == replica.Replicating && f.Active {
-			through = min(through, f.Match)
-		}
-	}
-	return through
+	l.shared.followers.Store(&list)
 }
 
 // followerProgress is the flusher's record of the followers for which it keeps the log.
@@ -90,31 +77,31 @@ func (k followerProgress) update(f Follower, near bool, now time.Duration) progr
 // store has flushed. Below that it keeps CatchUpEntries and what followers that make progress still need,
 // within a limit in bytes. While disk space is short, nothing is kept for other members.
 func (k *flusher) truncateIndex(seen followerProgress, durable ident.Index) ident.Index {
-	log := k.node.Replica.Log()
-	if k.node.status.Load().SoleVoter || k.node.Space.Verdict().DiskFull {
+	log := k.replica.Log()
+	if k.shared.status.Load().SoleVoter || k.space.Verdict().DiskFull {
 		return durable
 	}
-	through, last, most := durable, log.LastIndex(), k.node.KeepLogBytes
-	if uint64(last) < k.node.Settings.CatchUpEntries {
+	through, last, most := durable, log.LastIndex(), k.keepLogBytes
+	if uint64(last) < k.settings.CatchUpEntries {
 		through = 0
 	} else {
-		through = min(through, last-ident.Index(k.node.Settings.CatchUpEntries))
+		through = min(through, last-ident.Index(k.settings.CatchUpEntries))
 	}
 	// A member with a full disk has little room to catch up. It must get a snapshot if that is smaller than the log.
-	for _, m := range k.node.Replica.Machine().Members() {
-		if k.node.Peers.FaultOf(m.ID) == health.DiskFull {
-			most = min(most, k.node.Space.storeBytes.Load()+2*packBytes)
+	for _, m := range k.replica.Machine().Members() {
+		if k.faultOf(m.ID) == health.DiskFull {
+			most = min(most, k.space.storeBytes.Load()+2*packBytes)
 		}
 	}
-	for _, f := range k.node.Followers() {
-		p := seen.update(f, uint64(f.Match)+k.node.Settings.CatchUpEntries >= uint64(last), k.node.now())
-		if k.node.now()-p.since > k.node.KeepLogTime {
+	for _, f := range k.shared.Followers() {
+		p := seen.update(f, uint64(f.Match)+k.settings.CatchUpEntries >= uint64(last), k.now())
+		if k.now()-p.since > k.keepLogTime {
 			continue
 		}
 		if p.catchingUp {
 			// Sending the log costs less than another snapshot, after which the follower would lag
 			// as far again. But the kept log must not take the space that writes need.
-			most = max(most, min(int64(k.store.DB.Usage()), k.node.SpareDiskBytes()))
+			most = max(most, min(int64(k.store.DB.Usage()), k.space.Verdict().Spare))
 		}
 		switch {
 		case f.State == replica.Snapshotting:

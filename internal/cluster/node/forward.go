@@ -50,34 +50,34 @@ type forwarding struct {
 func (l *loopState) forward() {
 	f := &l.forwarding
 	leader, term := l.state.Leader, l.state.Term
-	if leader == 0 || leader == l.node.Identity.Member || l.state.Role == raft.StateLeader {
+	if leader == 0 || leader == l.self || l.state.Role == raft.StateLeader {
 		return
 	}
-	if f.refusedBy == leader && f.refusedTerm == term && l.node.now() < f.resumeAt || !l.resend() {
+	if f.refusedBy == leader && f.refusedTerm == term && l.now() < f.resumeAt || !l.resend() {
 		return
 	}
 	for due := 0; ; due -= len(l.batch) { // what the pacer has let go may take several batches
-		bound, bytes, waiting := l.node.queue.InFlight()
+		bound, bytes, waiting := l.proposals.InFlight()
 		if waiting == 0 {
 			return
 		}
-		now := l.node.now()
+		now := l.now()
 		if l.pacer.mayForward(now, waiting, bound, bytes) {
 			due = waiting
 		}
 		if due > 0 && belowForwardLimits(bound, bytes) {
-			l.batch = l.node.queue.Take(l.batch[:0], forwardBytes, term)
+			l.batch = l.proposals.Take(l.batch[:0], forwardBytes, term)
 		} else {
 			if gathered := l.pacer.lastForward + packWait; gathered > now {
 				l.wakeBy(gathered) // over a long link, no answer wakes the loop by then
 			}
-			l.batch = l.node.queue.TakePriority(l.batch[:0], packBytes, term)
+			l.batch = l.proposals.TakePriority(l.batch[:0], packBytes, term)
 		}
 		if l.batch = l.dropLeaderChanges(l.batch, term); len(l.batch) == 0 {
 			return
 		}
 		f.number++
-		f.to, l.pacer.lastForward = leader, l.node.now()
+		f.to, l.pacer.lastForward = leader, l.now()
 		for _, p := range l.batch {
 			p.Forward = f.number
 		}
@@ -97,7 +97,9 @@ func (l *loopState) sendForward(number uint64, count int, commandAt func(int) *c
 	for i := range count {
 		payload = encoder.AppendCommand(payload, commandAt(i))
 	}
-	l.outgoing = append(l.outgoing, transport.Message{From: l.node.Identity.Member, To: l.state.Leader, Kind: transport.KindForward, Payload: payload})
+	l.outgoing = append(l.outgoing, transport.Message{
+		From: l.self, To: l.state.Leader, Kind: transport.KindForward, Payload: payload,
+	})
 }
 
 // receivedForward is a forward that has arrived. admitForwards accepts or refuses it when the loop has an up-to-date
@@ -113,11 +115,11 @@ type receivedForward struct {
 func (p *Peers) parseForward(m transport.Message) (a receivedForward, ok bool) {
 	f, err := decodeForward(m.Payload)
 	if err != nil {
-		p.node.Logger.Warn("dropped commands forwarded by another member", zap.Stringer("member", m.From), zap.Error(err))
+		p.logger.Warn("dropped commands forwarded by another member", zap.Stringer("member", m.From), zap.Error(err))
 		return receivedForward{}, false
 	}
 	if name := f.commands[0].Origin.Member; name != m.From {
-		p.node.Logger.Warn("dropped commands that one member sent in the name of another", zap.Stringer("member", m.From),
+		p.logger.Warn("dropped commands that one member sent in the name of another", zap.Stringer("member", m.From),
 			zap.Stringer("name", name))
 		return receivedForward{}, false
 	}
@@ -157,9 +159,9 @@ func (l *loopState) admitForwards() {
 		for i := range a.commands {
 			c := &a.commands[i]
 			switch {
-			case len(c.Payload) > int(l.node.Settings.MaxRequestBytes) && !proposal.IsPriority(c):
+			case len(c.Payload) > int(l.settings.MaxRequestBytes) && !proposal.IsPriority(c):
 				l.rejectForward(a.from, rejectError, a.term, ErrRequestTooLarge.Error(), []uint64{c.Origin.Sequence})
-			case l.node.Space.rejects(c):
+			case l.space.rejects(c):
 				l.rejectForward(a.from, rejectError, a.term, ErrNoSpace.Error(), []uint64{c.Origin.Sequence})
 			case c.Kind == command.KindMemberChange:
 				l.memberChanges.add(a.term, *c)
@@ -187,11 +189,13 @@ func (l *loopState) rejectForward(to ident.MemberID, why rejectReason, term iden
 	}
 	slices.Sort(sequences)
 	f := rejection{reason: why, term: term, text: text, sequences: sequences}
-	if to == l.node.Identity.Member {
+	if to == l.self {
 		l.handleRejection(to, &f)
 		return
 	}
-	l.outgoing = append(l.outgoing, transport.Message{From: l.node.Identity.Member, To: to, Kind: transport.KindRefused, Payload: appendRejection(nil, &f)})
+	l.outgoing = append(l.outgoing, transport.Message{
+		From: l.self, To: to, Kind: transport.KindRefused, Payload: appendRejection(nil, &f),
+	})
 }
 
 // handleRejection handles this member's commands that a leader has certainly
@@ -199,12 +203,13 @@ func (l *loopState) rejectForward(to ident.MemberID, why rejectReason, term iden
 func (l *loopState) handleRejection(from ident.MemberID, f *rejection) {
 	switch f.reason {
 	case rejectRetry:
-		l.node.queue.Requeue(f.sequences, f.term)
-		l.forwarding.refusedBy, l.forwarding.refusedTerm, l.forwarding.resumeAt = from, f.term, l.node.now()+l.node.Settings.HeartbeatInterval
+		l.proposals.Requeue(f.sequences, f.term)
+		l.forwarding.refusedBy, l.forwarding.refusedTerm = from, f.term
+		l.forwarding.resumeAt = l.now() + l.settings.HeartbeatInterval
 	case rejectBusy:
-		l.node.metrics.proposalsFailed.Add(float64(l.node.queue.Fail(f.sequences, f.term, ErrTooManyRequests)))
+		l.metrics.proposalsFailed.Add(float64(l.proposals.Fail(f.sequences, f.term, ErrTooManyRequests)))
 	case rejectError:
-		l.node.metrics.proposalsFailed.Add(float64(l.node.queue.Fail(f.sequences, f.term, errorFromText(f.text))))
+		l.metrics.proposalsFailed.Add(float64(l.proposals.Fail(f.sequences, f.term, errorFromText(f.text))))
 	}
 }
 
@@ -218,7 +223,7 @@ func (p *Peers) rejectDropped(ms []transport.Message) {
 		}
 		if a, ok := p.parseForward(m); ok {
 			a.full, a.sequences, a.commands = true, a.forward.sequences(), nil
-			p.node.runOnLoop(func(l *loopState) error {
+			p.loop.run(func(l *loopState) error {
 				l.receivedForwards = append(l.receivedForwards, a)
 				return nil
 			})

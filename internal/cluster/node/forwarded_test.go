@@ -28,8 +28,7 @@ func TestWindow(t *testing.T) {
 // TestLateForwardAfterRestart: a forward of a term that an earlier life may have led is not
 // refused, because that life may have accepted it.
 func TestLateForwardAfterRestart(t *testing.T) {
-	l := loopState{node: new(Node), startTerm: 7}
-	l.node.Identity.Member = 1
+	l := loopState{env: &env{self: 1}, startTerm: 7}
 	for term, refused := range map[ident.Term]bool{6: false, 7: false, 8: true} {
 		l.outgoing = nil
 		l.receivedForwards = []receivedForward{{from: 2, full: true, sequences: []uint64{1}, forward: forward{term: term, number: 1}}}

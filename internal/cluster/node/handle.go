@@ -33,21 +33,21 @@ func newHandle(life context.Context, jobs maintenance.JobsConfig, m *machine.Mac
 // Hold returns the current store, and keeps it open until Release. If a
 // snapshot has just replaced the store, it tries the new one. The error is
 // ErrStopped: the member has closed its store.
-func (n *Node) Hold() (*Handle, error) {
+func (p *published) Hold() (*Handle, error) {
 	for {
-		h := n.current.Load()
+		h := p.current.Load()
 		if h.DB.Enter() == nil {
 			return h, nil
 		}
-		if n.current.Load() == h {
+		if p.current.Load() == h {
 			return nil, ErrStopped
 		}
 	}
 }
 
 // WithStore calls do while it holds the current store. The errors are those of Hold and do.
-func (n *Node) WithStore(do func(*store.DB) error) error {
-	h, err := n.Hold()
+func (p *published) WithStore(do func(*store.DB) error) error {
+	h, err := p.Hold()
 	if err != nil {
 		return err
 	}
@@ -63,4 +63,4 @@ func (h *Handle) Err() error { return context.Cause(h.ctx) }
 
 // KV returns the keys of the current store, for readers. Its views and reads hold the store by themselves. Callers
 // must not keep the result, but call KV each time. The same holds for Leases and Auth.
-func (n *Node) KV() *mvcc.Store { return n.current.Load().KV }
+func (p *published) KV() *mvcc.Store { return p.current.Load().KV }

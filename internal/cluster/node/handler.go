@@ -16,19 +16,19 @@ import (
 
 // Receive accepts messages from other members.
 func (p *Peers) Receive(ms []transport.Message) {
-	if ms = p.node.monitor.takeReports(ms); len(ms) == 0 {
+	if ms = p.monitor.takeReports(ms); len(ms) == 0 {
 		return
 	}
-	if dropped := p.node.inbox.put(ms); len(dropped) > 0 {
+	if dropped := p.loop.inbox.put(ms); len(dropped) > 0 {
 		p.rejectDropped(dropped)
 	}
-	p.node.loop.Signal()
+	p.loop.signal()
 }
 
 // Unreachable reports that messages to a member may have been lost.
 func (p *Peers) Unreachable(id ident.MemberID) {
-	p.node.runOnLoop(func(l *loopState) error {
-		l.node.Replica.Unreachable(id)
+	p.loop.run(func(l *loopState) error {
+		l.replica.Unreachable(id)
 		l.forwarding.lostTo(id)
 		return nil
 	})
@@ -39,16 +39,17 @@ func (p *Peers) Snapshot(from ident.MemberID, m *raftpb.Message, id uint64) (tra
 	if p.IsRemoved(from) {
 		return nil, ErrRemoved
 	}
-	return p.node.Snapshots.Accept(from, m, id)
+	return p.snapshots.Accept(from, m, id)
 }
 
 // SnapshotSent reports the result of sending a snapshot.
 func (p *Peers) SnapshotSent(id ident.MemberID, err error) {
 	if err != nil {
-		p.node.Logger.Warn("a snapshot did not reach a member; will send it again", zap.Stringer("member", id), zap.Error(err))
+		p.logger.Warn("a snapshot did not reach a member; will send it again",
+			zap.Stringer("member", id), zap.Error(err))
 	}
-	p.node.runOnLoop(func(l *loopState) error {
-		l.node.Replica.SnapshotSent(id, err == nil)
+	p.loop.run(func(l *loopState) error {
+		l.replica.SnapshotSent(id, err == nil)
 		return nil
 	})
 }
@@ -64,10 +65,10 @@ func (p *Peers) Refused(id ident.MemberID, why error) {
 		p.failDataLost(why)
 		return
 	}
-	p.node.Logger.Warn("another member rejects this member's connections", zap.Stringer("member", id), zap.Error(why))
-	if errors.Is(why, transport.ErrWrongCluster) && p.node.Settings.AsEtcd() {
+	p.logger.Warn("another member rejects this member's connections", zap.Stringer("member", id), zap.Error(why))
+	if errors.Is(why, transport.ErrWrongCluster) && p.settings.AsEtcd() {
 		// Start scripts wait for this line of etcd: see docs/dev/differences.md.
-		p.node.Logger.Warn("request sent was ignored by remote peer due to cluster ID mismatch",
+		p.logger.Warn("request sent was ignored by remote peer due to cluster ID mismatch",
 			zap.Stringer("remote-peer-id", id), zap.String("error", "cluster ID mismatch"))
 	}
 }
@@ -76,7 +77,7 @@ func (p *Peers) Refused(id ident.MemberID, why error) {
 // of such commands, digests of the sender's state to compare, or the mark of Gone. It drops misaddressed messages and
 // those of removed members.
 func (l *loopState) receive(m transport.Message) error {
-	if m.To != l.node.Identity.Member || l.node.Peers.IsRemoved(m.From) {
+	if m.To != l.self || l.peers.IsRemoved(m.From) {
 		return nil
 	}
 	switch m.Kind {
@@ -90,23 +91,24 @@ func (l *loopState) receive(m transport.Message) error {
 			l.elections.explain(l, "%v had handed over", m.From)
 		}
 		if m.Raft.GetType() == raftpb.MsgHeartbeat {
-			l.node.leaderHeard.Store(int64(l.node.now()))
+			l.shared.leaderHeard.Store(int64(l.now()))
 		}
-		l.node.time.learnFromVote(m.Raft)
+		l.time.learnFromVote(m.Raft)
 		return l.receiveRaft(m.Raft)
 	case transport.KindForward:
-		if a, ok := l.node.Peers.parseForward(m); ok {
+		if a, ok := l.peers.parseForward(m); ok {
 			l.receivedForwards = append(l.receivedForwards, a)
 		}
 	case transport.KindRefused:
 		f, err := decodeRejection(m.Payload)
 		if err != nil {
-			l.node.Logger.Warn("dropped a rejection message from another member", zap.Stringer("member", m.From), zap.Error(err))
+			l.logger.Warn("dropped a rejection message from another member",
+				zap.Stringer("member", m.From), zap.Error(err))
 			return nil
 		}
 		l.handleRejection(m.From, &f)
 	case transport.KindDigest:
-		l.node.Checker.Report(m)
+		l.checker.Report(m)
 	case kindGone:
 		l.handleGone(m.From)
 	}
@@ -115,9 +117,9 @@ func (l *loopState) receive(m transport.Message) error {
 
 // receiveRaft gives a message to the replica. A divergence is no failure: the member must keep running to report it.
 func (l *loopState) receiveRaft(m *raftpb.Message) error {
-	err := l.node.Replica.Receive(m)
+	err := l.replica.Receive(m)
 	if proof, ok := errors.AsType[*replica.Divergence](err); ok {
-		l.node.Checker.Diverged(proof.Error())
+		l.checker.Diverged(proof.Error())
 		return nil
 	}
 	return err
@@ -130,12 +132,12 @@ func (l *loopState) queueMessages(ms []*raftpb.Message) {
 			continue
 		}
 		if m.GetType() == raftpb.MsgSnap {
-			l.node.sender.Request(m)
+			l.sender.Request(m)
 			continue
 		}
-		l.node.time.addToVote(m)
+		l.time.addToVote(m)
 		l.outgoing = append(l.outgoing, transport.Message{
-			From: l.node.Identity.Member, To: ident.MemberID(m.GetTo()), Kind: transport.KindRaft, Raft: m})
+			From: l.self, To: ident.MemberID(m.GetTo()), Kind: transport.KindRaft, Raft: m})
 	}
 }
 
@@ -145,6 +147,6 @@ func (l *loopState) sendMessages() {
 	if len(l.outgoing) == 0 {
 		return
 	}
-	l.node.monitor.send(l.outgoing)
+	l.monitor.send(l.outgoing)
 	l.outgoing = nil
 }

@@ -11,6 +11,7 @@ import (
 	"go.uber.org/zap"
 
 	"holdfast/internal/cluster/health"
+	"holdfast/internal/cluster/replica"
 	"holdfast/internal/cluster/transport"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/metric"
@@ -20,7 +21,16 @@ import (
 // monitor is the state of the goroutine that gives the member's facts to package health. It is not part of the loop,
 // because a disk that stalls can stop the loop too. It reads nothing that waits for the disk.
 type monitor struct {
-	node      *Node
+	*env
+	shared    *published
+	replica   *replica.Replica
+	transport Transport
+	trust     *TrustState
+	space     *Space
+	time      *timekeeper
+	loop      *loopInput
+	progress  func() (queued, written, steps uint64) // of the writer and the applier
+
 	current   atomic.Pointer[publishedHealth]
 	questions chan health.Handover // from the loop to askSuccessors
 	wake      chan struct{}        // holds a token when the facts have changed and the others should know at once
@@ -47,12 +57,12 @@ type publishedHealth struct {
 	changed chan struct{}
 }
 
-func (m *monitor) init(n *Node) {
-	m.node, m.questions = n, make(chan health.Handover, 1)
+func (m *monitor) init() {
+	m.questions = make(chan health.Handover, 1)
 	m.wake, m.turn, m.assessed = make(chan struct{}, 1), make(chan struct{}, 1), make(chan struct{}, 1)
 	m.current.Store(&publishedHealth{changed: make(chan struct{})})
-	m.mu.health = health.NewMonitor(n.Identity.Member, n.Settings.HeartbeatInterval, n.Settings.ElectionTimeout)
-	m.mu.succession = health.NewSuccession(m.mu.health, n.Settings.ElectionTimeout, n.Logger)
+	m.mu.health = health.NewMonitor(m.self, m.settings.HeartbeatInterval, m.settings.ElectionTimeout)
+	m.mu.succession = health.NewSuccession(m.mu.health, m.settings.ElectionTimeout, m.logger)
 }
 
 // Health returns the member's health, and a channel that is closed when it next changes. It costs one atomic load.
@@ -62,18 +72,20 @@ func (n *Node) Health() (state health.State, changed <-chan struct{}) {
 }
 
 // Verdict returns whether the member serves, and the channel of Health. A loss of trust shows in it at once.
-func (n *Node) Verdict() (_ health.Verdict, changed <-chan struct{}) {
-	state, changed := n.Health()
-	v, trust := health.VerdictOf(state), n.Trust.Level()
-	v.PeersServe = n.monitor.peersServe.Load()
-	return v.With(health.Stuck, n.monitor.stuck.Load()).
-		With(health.Quarantined, trust != Trusted).With(health.Damaged, trust != Trusted && n.Damaged()).
-		With(health.Diverged, trust == Diverged), changed
+func (n *Node) Verdict() (_ health.Verdict, changed <-chan struct{}) { return n.monitor.verdict() }
+
+func (m *monitor) verdict() (_ health.Verdict, changed <-chan struct{}) {
+	h := m.current.Load()
+	v, trust := health.VerdictOf(h.state), m.trust.Level()
+	v.PeersServe = m.peersServe.Load()
+	return v.With(health.Stuck, m.stuck.Load()).
+		With(health.Quarantined, trust != Trusted).With(health.Damaged, trust != Trusted && m.trust.damaged()).
+		With(health.Diverged, trust == Diverged), h.changed
 }
 
 // FaultOf returns the fault that another member has just reported, or health.None.
 func (p *Peers) FaultOf(id ident.MemberID) health.Fault {
-	m := &p.node.monitor
+	m := p.monitor
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.mu.health.FaultOf(id)
@@ -88,7 +100,7 @@ func (m *monitor) keepsUp(id ident.MemberID) bool {
 
 // Linked is health.Monitor.Linked.
 func (p *Peers) Linked() bool {
-	m := &p.node.monitor
+	m := p.monitor
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.mu.health.Linked()
@@ -96,20 +108,20 @@ func (p *Peers) Linked() bool {
 
 // run assesses and publishes the health with every tick and every change of the leader, until the node stops.
 func (m *monitor) run() {
-	n, tick := m.node, m.node.Settings.HeartbeatInterval
-	timer := n.Clock.NewTimer(0)
+	tick := m.settings.HeartbeatInterval
+	timer := m.clock.NewTimer(0)
 	defer timer.Stop()
-	changed := n.leaderChanged.next()
+	changed := m.shared.leaderChanged.next()
 	for {
 		select {
-		case <-n.stop:
+		case <-m.stop:
 			return
 		case <-m.assessed:
 			timer.Reset(tick + tick/4) // the next heartbeat should come first, even if it is a little late
 			m.publish()
 			continue
 		case <-changed:
-			changed = n.leaderChanged.next()
+			changed = m.shared.leaderChanged.next()
 		case <-m.wake:
 		case <-timer.C():
 		}
@@ -125,12 +137,11 @@ func (m *monitor) run() {
 // now instead of at the next tick. A report then needs no packet of its own, and the process wakes less often.
 // It never waits for run, and leaves the logging to it, so the loop gets no new reason to wait.
 func (m *monitor) send(ms []transport.Message) {
-	n := m.node
 	// Linearizable reads cause many more heartbeats than ticks do.
-	if slices.ContainsFunc(ms, isHeartbeat) && n.now()-m.lastHeartbeat >= n.Settings.HeartbeatInterval*3/4 {
+	if slices.ContainsFunc(ms, isHeartbeat) && m.now()-m.lastHeartbeat >= m.settings.HeartbeatInterval*3/4 {
 		select {
 		case m.turn <- struct{}{}:
-			m.lastHeartbeat = n.now()
+			m.lastHeartbeat = m.now()
 			m.assess(ms)
 			<-m.turn
 			wakeup.Signal(m.assessed)
@@ -138,7 +149,7 @@ func (m *monitor) send(ms []transport.Message) {
 		default:
 		}
 	}
-	n.Transport.Send(ms)
+	m.transport.Send(ms)
 }
 
 func isHeartbeat(m transport.Message) bool {
@@ -148,9 +159,9 @@ func isHeartbeat(m transport.Message) bool {
 // assess recomputes this member's health. It sends ms, together with a health report for the peers if one is due.
 // Releases that do not accept reports get none. The caller has the turn.
 func (m *monitor) assess(ms []transport.Message) {
-	n, facts := m.node, m.facts()
+	facts := m.facts()
 	m.mu.Lock()
-	m.mu.state, m.mu.peers = m.mu.health.Update(n.now(), facts), facts.Peers
+	m.mu.state, m.mu.peers = m.mu.health.Update(m.now(), facts), facts.Peers
 	report, receivers := m.mu.health.Report()
 	m.withdraws.Store(m.mu.health.Withdraws())
 	m.dispensable.Store(m.mu.health.Dispensable())
@@ -159,31 +170,31 @@ func (m *monitor) assess(ms []transport.Message) {
 	m.stuck.Store(loopStall > stalledAfter && logStall <= stalledAfter)
 	m.mu.Unlock()
 	for _, id := range receivers {
-		if hello, _ := n.Transport.Hello(id); hello.Reports {
+		if hello, _ := m.transport.Hello(id); hello.Reports {
 			ms = append(ms, transport.Message{
-				From: n.Identity.Member, To: id, Kind: transport.KindHealth, Payload: report,
+				From: m.self, To: id, Kind: transport.KindHealth, Payload: report,
 			})
 		}
 	}
 	if len(ms) > 0 {
-		n.Transport.Send(ms)
+		m.transport.Send(ms)
 	}
 }
 
 // publish shows the result of the last assessment to the API, and logs a change.
 func (m *monitor) publish() {
-	n := m.node
 	m.mu.Lock()
 	state, peers, lost := m.mu.state, m.mu.peers, m.mu.health.Lost()
 	m.mu.Unlock()
-	m.reported.update(n, state, peers, lost)
+	m.reported.update(m.env, state, peers, lost)
 	if old := m.current.Load(); old.state != state {
 		m.current.Store(&publishedHealth{state, make(chan struct{})})
 		close(old.changed)
 		if state.Fault == health.None {
-			n.Logger.Info("this member is healthy again")
+			m.logger.Info("this member is healthy again")
 		} else {
-			n.Logger.Warn("this member is unhealthy: "+state.Reason(), zap.Stringer("fault", state.Fault), zap.Bool("clients-should-move", state.TurnsAway),
+			m.logger.Warn("this member is unhealthy: "+state.Reason(), zap.Stringer("fault", state.Fault),
+				zap.Bool("clients-should-move", state.TurnsAway),
 				zap.Bool("knows-of-majority", state.MajorityElsewhere), zap.Stringers("lost-links", lost))
 		}
 	}
@@ -192,25 +203,28 @@ func (m *monitor) publish() {
 // facts collects what the member's health is judged by: raft's state, the
 // progress of the log and the loop, and the connections to the other members.
 func (m *monitor) facts() health.Facts {
-	n := m.node
-	s := n.Status()
-	f := health.Facts{Starting: !closed(n.ready), Untrusted: n.Corrupt() || n.Damaged(), Term: s.Term, Leader: s.Leader, Commit: s.Index, Applied: s.Applied,
-		Written: n.writer.written.Load(), Queued: n.writer.queued.Load(), Ticked: time.Duration(n.lastTick.Load())}
-	v := n.Space.Verdict()
-	f.Full, f.Spent, f.Ample, f.ExpiryRoom = v.DiskFull, v.Spent, v.Ample, v.ExpiryRoom
-	f.Offer = n.Space.ownOffer(v)
-	f.Steps = n.applier.steps.Load() + n.current.Load().DB.StallProgress()
-	if lead := n.leading.Load(); lead != nil && lead.term == s.Term {
-		f.Time, f.Settled = lead.elapsed(n.now()), n.time.settledIn(s.Term)
+	s := m.shared.Status()
+	f := health.Facts{
+		Starting: !closed(m.shared.ready), Untrusted: m.trust.corrupt() || m.trust.damaged(),
+		Ticked: time.Duration(m.shared.lastTick.Load()),
+		Term:   s.Term, Leader: s.Leader, Commit: s.Index, Applied: s.Applied,
 	}
-	for _, member := range n.Replica.Machine().Members() {
-		if member.ID == n.Identity.Member {
+	f.Queued, f.Written, f.Steps = m.progress()
+	v := m.space.Verdict()
+	f.Full, f.Spent, f.Ample, f.ExpiryRoom = v.DiskFull, v.Spent, v.Ample, v.ExpiryRoom
+	f.Offer = m.space.ownOffer(v)
+	f.Steps += m.shared.current.Load().DB.StallProgress()
+	if lead := m.shared.leading.Load(); lead != nil && lead.term == s.Term {
+		f.Time, f.Settled = lead.elapsed(m.now()), m.time.settledIn(s.Term)
+	}
+	for _, member := range m.replica.Machine().Members() {
+		if member.ID == m.self {
 			f.Voter, f.Observer = !member.Learner, member.Observer
 			continue
 		}
-		hello, _ := n.Transport.Hello(member.ID)
-		_, connected := n.Transport.Active(member.ID)
-		sent, arrived := n.Transport.DataBytes(member.ID)
+		hello, _ := m.transport.Hello(member.ID)
+		_, connected := m.transport.Active(member.ID)
+		sent, arrived := m.transport.DataBytes(member.ID)
 		f.Peers = append(f.Peers, health.Peer{ID: member.ID, Voter: !member.Learner, Observer: member.Observer,
 			Reports: hello.Reports, Connected: connected, Sent: sent, Arrived: arrived})
 	}
@@ -230,16 +244,17 @@ func (m *monitor) takeReports(ms []transport.Message) []transport.Message {
 			continue
 		}
 		if err := m.mu.health.Receive(message.From, message.Payload); err != nil {
-			m.node.Logger.Warn("dropped a message from another member", zap.Stringer("member", message.From), zap.Error(err))
+			m.logger.Warn("dropped a message from another member",
+				zap.Stringer("member", message.From), zap.Error(err))
 			continue
 		}
-		applied := m.node.applied.Load().Position
+		applied := m.shared.applied.Load().Position
 		if elapsed := m.mu.health.LeaderTime(message.From, applied); elapsed != 0 {
-			m.node.time.reported.Store(&reportedTime{applied, elapsed})
+			m.time.reported.Store(&reportedTime{applied, elapsed})
 		}
-		term := m.node.Status().Term
+		term := m.shared.Status().Term
 		if elapsed := m.mu.health.SettledTime(message.From, term); elapsed != 0 {
-			m.node.time.learn(settledTime{term, elapsed})
+			m.time.learn(settledTime{term, elapsed})
 		}
 	}
 	return slices.DeleteFunc(slices.Clone(ms), isReport)
@@ -266,7 +281,7 @@ func (n *Node) Stalled() (disk bool, err error) {
 
 // reportMetrics reports the health of the member and of its links.
 func (m *monitor) reportMetrics(r metric.Report) {
-	state, _ := m.node.Verdict()
+	state, _ := m.verdict()
 	for _, fault := range health.Faults {
 		r.Gauge("holdfast_health_fault", "1 for the fault that keeps this member from serving requests that need a majority.",
 			metric.Bool(fault == state.Fault), "fault", fault.String())
@@ -276,7 +291,7 @@ func (m *monitor) reportMetrics(r metric.Report) {
 	m.mu.Lock()
 	lost, lag := m.mu.health.Lost(), m.mu.health.Lag()
 	m.mu.Unlock()
-	observer := m.node.Status().Observer
+	observer := m.shared.Status().Observer
 	r.Gauge("holdfast_is_observer", "Whether this member is an observer: 1 or 0.", metric.Bool(observer))
 	if !observer {
 		lag = 0

@@ -47,12 +47,12 @@ func (c *leaderClock) runFor(now, d time.Duration) (paused time.Duration) {
 func (l *loopState) keepClockRunning(now time.Duration) {
 	stuck := l.state.Appended > l.state.Commit && l.state.Commit == l.tickedCommit
 	l.tickedCommit = l.state.Commit
-	lead := l.node.leading.Load()
+	lead := l.shared.leading.Load()
 	if stuck || lead == nil || !lead.ready {
 		return
 	}
-	if paused := lead.clock.runFor(now, l.node.Settings.ElectionTimeout); paused >= time.Second {
-		l.node.Logger.Info("the countdown of leases and tokens was paused, because nothing could be committed",
+	if paused := lead.clock.runFor(now, l.settings.ElectionTimeout); paused >= time.Second {
+		l.logger.Info("the countdown of leases and tokens was paused, because nothing could be committed",
 			zap.Duration("paused", paused))
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.uber.org/zap"
 
+	"holdfast/internal/cluster/replica"
 	"holdfast/internal/lib/event"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
@@ -19,8 +20,10 @@ import (
 const transferTimeout = 500 * time.Millisecond
 
 // HasCorruptAlarm reports whether a CORRUPT alarm is raised for a member. Such a member would not accept leadership.
-func (n *Node) HasCorruptAlarm(id ident.MemberID) bool {
-	return slices.Contains(n.Replica.Machine().Alarms(), machine.Alarm{Member: id, Type: command.AlarmCorrupt})
+func (n *Node) HasCorruptAlarm(id ident.MemberID) bool { return hasCorruptAlarm(n.Replica, id) }
+
+func hasCorruptAlarm(r *replica.Replica, id ident.MemberID) bool {
+	return slices.Contains(r.Machine().Alarms(), machine.Alarm{Member: id, Type: command.AlarmCorrupt})
 }
 
 // TransferLeadership makes another member the leader and returns when it leads. It must be called on the leader. The
@@ -36,7 +39,7 @@ func (n *Node) TransferLeadership(ctx context.Context, to ident.MemberID) error 
 	if to == n.Identity.Member {
 		return nil
 	}
-	n.runOnLoop(func(l *loopState) error {
+	n.loop.run(func(l *loopState) error {
 		l.transfer(to, event.Textf("a client asked %v to hand over", n.Identity.Member))
 		return nil
 	})
@@ -48,12 +51,12 @@ func (n *Node) TransferLeadership(ctx context.Context, to ident.MemberID) error 
 }
 
 // transferBeforeStop lets another member lead before this one stops, so that clients do not wait for an election.
-func transferBeforeStop(n *Node) {
+func (n *Node) transferBeforeStop() {
 	if s := n.Status(); !s.Leading || s.SoleVoter {
-		logTimeBeforeStop(n)
+		n.logTimeBeforeStop()
 		return
 	}
-	n.runOnLoop(func(l *loopState) error {
+	n.loop.run(func(l *loopState) error {
 		if to, found := l.pickTransferee(nil); found {
 			n.Logger.Info("transferring leadership before this member stops", zap.Stringer("to", to))
 			l.transfer(to, event.Textf("%v was stopping", n.Identity.Member))
@@ -74,12 +77,12 @@ func (l *loopState) transferAfterFailure(ticks <-chan time.Time) {
 	if l.state.Role != raft.StateLeader || !found {
 		return
 	}
-	l.node.Logger.Info("transferring leadership because this member has failed", zap.Stringer("to", to))
-	l.reportHandover(to, event.Textf("%v had failed", l.node.Identity.Member))
-	l.node.Replica.Transfer(to)
-	until := l.node.now() + min(transferTimeout, l.node.Settings.ElectionTimeout)
-	for l.state.Role == raft.StateLeader && l.node.now() < until {
-		l.urgent, l.data, _ = l.node.inbox.take(l.urgent, l.data)
+	l.logger.Info("transferring leadership because this member has failed", zap.Stringer("to", to))
+	l.reportHandover(to, event.Textf("%v had failed", l.self))
+	l.replica.Transfer(to)
+	until := l.now() + min(transferTimeout, l.settings.ElectionTimeout)
+	for l.state.Role == raft.StateLeader && l.now() < until {
+		l.urgent, l.data, _ = l.input.inbox.take(l.urgent, l.data)
 		for _, m := range append(l.urgent, l.data...) {
 			if err := l.receive(m); err != nil {
 				return
@@ -90,8 +93,8 @@ func (l *loopState) transferAfterFailure(ticks <-chan time.Time) {
 		}
 		select {
 		case <-ticks:
-			l.node.Replica.Tick()
-		case <-l.node.loop.Wake():
+			l.replica.Tick()
+		case <-l.input.finished.Wake():
 		}
 	}
 }
@@ -99,20 +102,20 @@ func (l *loopState) transferAfterFailure(ticks <-chan time.Time) {
 // advanceElectionTicks brings the first election forward (--initial-election-tick-advance). When a starting member is
 // connected to a majority, its raft clock jumps to two ticks before the election timeout.
 func (l *loopState) advanceElectionTicks() {
-	if l.ticksAdvanced || l.state.Leader != 0 || l.node.now()-l.started > tickAdvanceWindow {
+	if l.ticksAdvanced || l.state.Leader != 0 || l.now()-l.started > tickAdvanceWindow {
 		l.ticksAdvanced = true
 		return
 	}
 	connected := func(id ident.MemberID) bool {
-		_, ok := l.node.Transport.Active(id)
+		_, ok := l.transport.Active(id)
 		return ok
 	}
 	if !l.hasQuorum(connected) {
 		return
 	}
 	l.ticksAdvanced = true
-	for range max(0, int(l.node.Settings.ElectionTimeout/l.node.Settings.HeartbeatInterval)-2) {
-		l.node.Replica.Tick()
+	for range max(0, int(l.settings.ElectionTimeout/l.settings.HeartbeatInterval)-2) {
+		l.replica.Tick()
 	}
 }
 

@@ -5,6 +5,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"holdfast/internal/cluster/proposal"
+	"holdfast/internal/cluster/replica"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/lease"
 	"holdfast/internal/state/machine"
@@ -16,7 +18,12 @@ const lookaheadInterval = 20 * time.Millisecond
 // lookahead is the state of the goroutine that answers committed renewals of leases while the applier is behind, so
 // that a backlog does not make clients lose their leases. It reads nothing while the applier keeps up.
 type lookahead struct {
-	node *Node
+	*env
+	shared    *published
+	replica   *replica.Replica
+	trust     *TrustState
+	proposals *proposal.Queue
+
 	wake chan struct{} // holds a token after a renewal was proposed
 	// committed is an index up to which the entries in this member's log are committed. raft's commit
 	// index may be higher, while the log still has entries there that are about to be replaced.
@@ -34,19 +41,18 @@ type lookahead struct {
 // run answers waiting lease renewals from the log whenever the applier is more than one lookaheadInterval
 // behind the commit index.
 func (a *lookahead) run() {
-	n := a.node
-	timer := n.Clock.NewTimer(lookaheadInterval)
+	timer := a.clock.NewTimer(lookaheadInterval)
 	defer timer.Stop()
 	var before ident.Index // the commit index at the last check
-	for await(n, a.wake) {
-		for n.queue.HasRenewals() {
+	for await(a.stop, a.wake) {
+		for a.proposals.HasRenewals() {
 			timer.Reset(lookaheadInterval)
-			if !await(n, timer.C()) {
+			if !await(a.stop, timer.C()) {
 				return
 			}
 			committed := ident.Index(a.committed.Load())
-			if n.applied.Load().Position.Index < before {
-				for a.answerRenewals(committed) && n.queue.HasRenewals() {
+			if a.shared.applied.Load().Position.Index < before {
+				for a.answerRenewals(committed) && a.proposals.HasRenewals() {
 				}
 			}
 			before = committed
@@ -58,17 +64,16 @@ func (a *lookahead) run() {
 // them, so that a slow applier does not cost clients their leases. It reports whether more entries are left
 // up to committed.
 func (a *lookahead) answerRenewals(committed ident.Index) (more bool) {
-	n := a.node
-	if n.Corrupt() {
+	if a.trust.corrupt() {
 		return false
 	}
 	a.mu.Lock()
-	if m := n.Replica.Machine(); !a.mu.read.BelongsTo(m) {
-		a.mu.read = m.Lookahead(machine.Local{Member: n.Identity.Member, Boot: n.Boot})
+	if m := a.replica.Machine(); !a.mu.read.BelongsTo(m) {
+		a.mu.read = m.Lookahead(machine.Local{Member: a.self, Boot: a.boot})
 	}
-	replies, more := n.Replica.LookAhead(a.mu.read, committed)
+	replies, more := a.replica.LookAhead(a.mu.read, committed)
 	a.mu.Unlock()
-	n.queue.Deliver(replies)
+	a.proposals.Deliver(replies)
 	return more
 }
 

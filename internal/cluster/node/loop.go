@@ -12,7 +12,7 @@ package node
 //	5  ask for a read index on behalf of all reads that wait, dispatch again, and answer the reads
 //	   whose index is applied
 //
-// The next turn begins with a tick, at a time given to wakeBy, or when another goroutine signals Node.loop.
+// The next turn begins with a tick, at a time given to wakeBy, or when another goroutine calls loopInput.signal.
 
 import (
 	"errors"
@@ -42,7 +42,31 @@ type leaderTerm struct {
 
 // loopState belongs to the loop's goroutine alone.
 type loopState struct {
-	node           *Node
+	*env
+	shared    *published
+	replica   *replica.Replica
+	transport Transport
+
+	// The loop takes its work from these.
+	input     *loopInput
+	proposals *proposal.Queue
+	reads     *readQueue
+	snapshots *transfer.Receiver
+
+	// It passes work to these.
+	writer    *writer
+	applier   *applier
+	sender    *transfer.Sender
+	lookahead *lookahead
+	checker   Checker
+
+	// It asks these before it acts.
+	monitor *monitor
+	peers   *Peers
+	space   *Space
+	time    *timekeeper
+	trust   *TrustState
+
 	state          replica.State
 	postponed      *replica.Append      // a new commit index that waits for the next append or tick
 	batch          []*proposal.Proposal // the proposals of the entry being packed, or of the forward
@@ -86,16 +110,16 @@ type loopState struct {
 	stopCause error         // the reason
 }
 
-// runLoop is the goroutine that owns the replica.
-func runLoop(n *Node) error {
-	l := &loopState{node: n, state: n.Replica.State(), started: n.now(), ticksAdvanced: !n.Settings.InitialElectionTickAdvance}
+// run is the goroutine that owns the replica.
+func (l *loopState) run() error {
+	l.state, l.started, l.ticksAdvanced = l.replica.State(), l.now(), !l.settings.InitialElectionTickAdvance
 	l.readiness.floor, l.readiness.leaderlessSince, l.startTerm = l.state.Commit, l.started, l.state.Term
-	ticker := n.Clock.NewTicker(n.Settings.HeartbeatInterval)
+	ticker := l.clock.NewTicker(l.settings.HeartbeatInterval)
 	defer ticker.Stop()
-	l.pacer.spacing.interval, l.gapOver = n.Settings.GroupCommitInterval, n.Clock.NewTimer(0)
+	l.pacer.spacing.interval, l.gapOver = l.settings.GroupCommitInterval, l.clock.NewTimer(0)
 	defer l.gapOver.Stop()
 	if l.state.SoleVoter {
-		if err := n.Replica.Campaign(); err != nil {
+		if err := l.replica.Campaign(); err != nil {
 			return err
 		}
 	}
@@ -109,18 +133,18 @@ func runLoop(n *Node) error {
 			continue
 		default:
 		}
-		if l.stopAt > 0 && l.node.now() >= l.stopAt {
+		if l.stopAt > 0 && l.now() >= l.stopAt {
 			return l.stopCause
 		}
 		select {
-		case <-n.stop:
-			if closed(n.failed) {
+		case <-l.stop:
+			if closed(l.shared.failed) {
 				l.transferAfterFailure(ticker.C())
 			}
 			return nil
 		case <-ticker.C():
 			l.tick()
-		case <-n.loop.Wake():
+		case <-l.input.finished.Wake():
 		case <-l.gapOver.C():
 			l.gapEnds = 0
 		}
@@ -130,25 +154,25 @@ func runLoop(n *Node) error {
 // tick advances raft's clock and does the periodic work: it writes a postponed commit index, offers snapshots that
 // waited for a leader, hands leadership over if needed, repeats lost read index requests, and times proposals out.
 func (l *loopState) tick() {
-	now := l.node.now()
-	if l.state.Role == raft.StateLeader && l.ticked > 0 && now-l.ticked > 2*l.node.Settings.HeartbeatInterval {
-		l.node.metrics.heartbeatsLost.Inc()
+	now := l.now()
+	if l.state.Role == raft.StateLeader && l.ticked > 0 && now-l.ticked > 2*l.settings.HeartbeatInterval {
+		l.metrics.heartbeatsLost.Inc()
 	}
 	l.ticked = now
-	l.node.lastTick.Store(int64(now))
+	l.shared.lastTick.Store(int64(now))
 	if l.state.Role == raft.StateLeader {
-		l.node.leaderHeard.Store(int64(now))
+		l.shared.leaderHeard.Store(int64(now))
 	}
 	if l.postponed != nil {
 		l.queueAppend(&replica.Append{})
 	}
-	l.node.Replica.Tick()
+	l.replica.Tick()
 	l.keepClockRunning(now)
 	l.settleTime()
-	l.node.Leases().SetTime(l.elapsed())
+	l.replica.Machine().Leases().SetTime(l.elapsed())
 	if len(l.earlySnapshots) > 0 && l.state.Leader != 0 {
 		for _, in := range l.earlySnapshots {
-			l.node.runOnLoop(func(l *loopState) error { return l.offerToRaft(in) })
+			l.input.run(func(l *loopState) error { return l.offerToRaft(in) })
 		}
 		l.earlySnapshots = nil
 	}
@@ -156,49 +180,49 @@ func (l *loopState) tick() {
 	l.advanceElectionTicks()
 	l.decideLeadership()
 	if l.canReadIndex() {
-		l.node.metrics.readsSlow.Add(float64(l.node.reads.retry(l.node.now(), readRetry, l.node.Replica.ReadIndex)))
+		l.metrics.readsSlow.Add(float64(l.reads.retry(l.now(), readRetry, l.replica.ReadIndex)))
 	}
-	l.node.queue.TickTurns(now)
-	if l.node.extraTime() <= 0 {
-		l.node.metrics.proposalsFailed.Add(float64(l.node.queue.Expire(l.node.now(), l.timeoutError)))
+	l.proposals.TickTurns(now)
+	if l.applier.extraTime() <= 0 {
+		l.metrics.proposalsFailed.Add(float64(l.proposals.Expire(l.now(), l.timeoutError)))
 	}
 }
 
 // step does everything that can be done now; see the top of this file.
 func (l *loopState) step() error {
 	var more bool
-	l.urgent, l.data, more = l.node.inbox.take(l.urgent, l.data)
+	l.urgent, l.data, more = l.input.inbox.take(l.urgent, l.data)
 	if more {
-		l.node.loop.Signal()
+		l.input.signal()
 	}
 	for _, m := range l.urgent {
 		if err := l.receive(m); err != nil {
 			return err
 		}
 	}
-	l.tasks = l.node.loopTasks.Take(l.tasks)
+	l.tasks = l.input.tasks.Take(l.tasks)
 	for _, do := range l.tasks {
 		if err := do(l); err != nil {
 			return err
 		}
 	}
-	l.finished = l.node.loop.Take(l.finished)
+	l.finished = l.input.finished.Take(l.finished)
 	for _, w := range l.finished {
 		switch w := w.(type) {
 		case *replica.Append:
 			l.pacer.appending--
-			l.node.lookahead.unwritten.pop()
+			l.lookahead.unwritten.pop()
 			l.publishCommitIndex(w)
 		case *replica.Configure:
 			l.memberChanges.configuring--
 			l.memberChanges.applied = ident.Index(w.Entry.GetIndex())
 			l.memberChanges.proposed = 0
 		}
-		if err := l.node.Replica.Done(w); err != nil {
+		if err := l.replica.Done(w); err != nil {
 			return err
 		}
 		if _, configured := w.(*replica.Configure); configured {
-			l.memberChanges.commitAtChange = l.node.Replica.State().Commit
+			l.memberChanges.commitAtChange = l.replica.State().Commit
 		}
 	}
 	for _, m := range l.data {
@@ -222,8 +246,8 @@ func (l *loopState) step() error {
 	if err := l.dispatch(); err != nil {
 		return err
 	}
-	applied := l.node.applied.Load().Position.Index
-	l.node.reads.release(applied)
+	applied := l.shared.applied.Load().Position.Index
+	l.reads.release(applied)
 	l.checkReady(applied)
 	l.updateLeadership()
 	return nil
@@ -232,7 +256,7 @@ func (l *loopState) step() error {
 // publishCommitIndex tells the lookahead, which answers committed lease renewals before they are applied, how far the
 // written log is committed.
 func (l *loopState) publishCommitIndex(a *replica.Append) {
-	if committed := &l.node.lookahead.committed; a.HardState.GetCommit() > committed.Load() {
+	if committed := &l.lookahead.committed; a.HardState.GetCommit() > committed.Load() {
 		committed.Store(a.HardState.GetCommit())
 	}
 }
@@ -246,16 +270,16 @@ func (l *loopState) requestReadIndex() {
 	}
 	if l.readTerm != l.state.Term {
 		l.readTerm = l.state.Term
-		l.node.reads.retry(l.node.now(), 0, l.node.Replica.ReadIndex)
+		l.reads.retry(l.now(), 0, l.replica.ReadIndex)
 	}
-	l.wakeBy(l.node.reads.request(l.node.now(), l.node.Replica.ReadIndex))
+	l.wakeBy(l.reads.request(l.now(), l.replica.ReadIndex))
 }
 
 // wakeBy has the next turn begin no later than at, unless that is 0. An earlier turn asks again.
 func (l *loopState) wakeBy(at time.Duration) {
 	if at != 0 && (l.gapEnds == 0 || at < l.gapEnds) {
 		l.gapEnds = at
-		l.gapOver.Reset(at - l.node.now())
+		l.gapOver.Reset(at - l.now())
 	}
 }
 
@@ -263,16 +287,16 @@ func (l *loopState) wakeBy(at time.Duration) {
 // the leader, it has applied an entry of its own term. A new member that has applied nothing does not
 // know the others yet, and raft drops their answers.
 func (l *loopState) canReadIndex() bool {
-	if l.state.Leader != l.node.Identity.Member {
-		return l.state.Leader != 0 && l.node.applied.Load().Position.Index > 0
+	if l.state.Leader != l.self {
+		return l.state.Leader != 0 && l.shared.applied.Load().Position.Index > 0
 	}
-	lead := l.node.leading.Load()
+	lead := l.shared.leading.Load()
 	return lead != nil && lead.ready && lead.term == l.state.Term
 }
 
 // propose puts waiting commands into the log if this member leads. Otherwise it forwards them to the leader.
 func (l *loopState) propose() error {
-	l.node.queue.Admit()
+	l.proposals.Admit()
 	if l.state.Role != raft.StateLeader {
 		l.forward()
 		return l.proposeMemberChanges()
@@ -289,11 +313,11 @@ func (l *loopState) propose() error {
 // pack puts the waiting commands into entries, up to about packBytes each, for as long as the pacer allows it.
 func (l *loopState) pack() error {
 	for {
-		count, bytes := l.node.queue.Waiting()
+		count, bytes := l.proposals.Waiting()
 		if count+l.forwarded.count == 0 {
 			return l.logTime()
 		}
-		if ok, wakeAt := l.pacer.mayPack(l.node.now(), bytes+l.forwarded.bytes); !ok {
+		if ok, wakeAt := l.pacer.mayPack(l.now(), bytes+l.forwarded.bytes); !ok {
 			l.wakeBy(wakeAt)
 			return nil
 		}
@@ -302,14 +326,14 @@ func (l *loopState) pack() error {
 			lanes++
 		}
 		term := l.state.Term
-		l.batch = l.node.queue.Take(l.batch[:0], packBytes/max(lanes, 1), term)
+		l.batch = l.proposals.Take(l.batch[:0], packBytes/max(lanes, 1), term)
 		l.batch = l.extractMemberChanges(l.batch, term)
 		l.forwardedBatch = l.forwarded.take(l.forwardedBatch[:0], packBytes/max(lanes, 1))
 		if len(l.batch)+len(l.forwardedBatch) == 0 {
 			continue
 		}
-		err := l.node.Replica.Propose(l.encode(l.batch, l.forwardedBatch))
-		l.pacer.packed(l.node.now(), len(l.batch)+len(l.forwardedBatch))
+		err := l.replica.Propose(l.encode(l.batch, l.forwardedBatch))
+		l.pacer.packed(l.now(), len(l.batch)+len(l.forwardedBatch))
 		if errors.Is(err, raft.ErrProposalDropped) {
 			if err := l.dispatch(); err != nil {
 				return err
@@ -366,7 +390,7 @@ func (l *loopState) encode(batch []*proposal.Proposal, forwarded []command.Comma
 	}
 	l.entry = slices.Grow(l.entry[:0], size)
 	encoder := l.encoder()
-	data := encoder.AppendHeader(l.entry, l.elapsed(), l.node.Clock.Wall().UnixNano(), len(batch)+len(forwarded))
+	data := encoder.AppendHeader(l.entry, l.elapsed(), l.clock.Wall().UnixNano(), len(batch)+len(forwarded))
 	// The commands of other members come first, so that their renewals precede this leader's expiries.
 	for i := range forwarded {
 		data = encoder.AppendCommand(data, &forwarded[i])
@@ -383,7 +407,7 @@ func (l *loopState) encode(batch []*proposal.Proposal, forwarded []command.Comma
 // encoder returns an encoder for the entries that this member makes now. They name the callers of their commands while
 // the changelog, the record of who changed what, is enabled.
 func (l *loopState) encoder() command.Encoder {
-	return command.Encoder{Callers: l.node.ChangelogEnabled()}
+	return command.Encoder{Callers: l.replica.Machine().ChangelogEnabled()}
 }
 
 // ChangelogEnabled reports whether all members write a changelog record for each change.
@@ -404,14 +428,14 @@ func (t *leaderTerm) elapsed(now time.Duration) uint64 {
 }
 
 // elapsed returns the cluster time for an entry that is made now.
-func (l *loopState) elapsed() uint64 { return l.node.leading.Load().elapsed(l.node.now()) }
+func (l *loopState) elapsed() uint64 { return l.shared.leading.Load().elapsed(l.now()) }
 
 // dispatch hands out all work that the replica has ready: appends to the writer, committed entries to the applier,
 // messages to the transport, read indexes to the reads. A sole voter saves a write by postponing an append that has
 // only a new commit index. A failing member only sends.
 func (l *loopState) dispatch() error {
 	for {
-		w, ok := l.node.Replica.Next()
+		w, ok := l.replica.Next()
 		if !ok {
 			break
 		}
@@ -420,7 +444,7 @@ func (l *loopState) dispatch() error {
 		}
 		switch w := w.(type) {
 		case *replica.Append:
-			if w.Postponable() && l.state.SoleVoter && l.pacer.mayPostponeCommit(l.node.queue.Pending()) {
+			if w.Postponable() && l.state.SoleVoter && l.pacer.mayPostponeCommit(l.proposals.Pending()) {
 				l.postponed = w
 				l.publishCommitIndex(w) // a sole voter commits only what its log has
 				continue
@@ -431,28 +455,28 @@ func (l *loopState) dispatch() error {
 			l.queueAppend(w)
 		case *replica.Apply:
 			for _, e := range w.Entries {
-				l.node.applier.bytes.Add(int64(len(e.GetData())))
+				l.applier.bytes.Add(int64(len(e.GetData())))
 			}
-			l.node.applier.queuedAt.Store(int64(l.node.now()))
-			l.node.applier.queue.Put(w)
+			l.applier.queuedAt.Store(int64(l.now()))
+			l.applier.queue.Put(w)
 		case *replica.Configure:
 			// Sync the commit index. A member that starts without it would wait for the vote of a removed member.
 			l.queueAppend(&replica.Append{Sync: true})
 			// Publish the new configuration before any message of it leaves: a member that is no
 			// longer the sole voter must not answer reads as if it were.
 			l.memberChanges.configuring++
-			l.publishStatus(l.node.Replica.State())
-			l.node.applier.queue.Put(w)
+			l.publishStatus(l.replica.State())
+			l.applier.queue.Put(w)
 		case *replica.Send:
 			l.queueMessages(w.Messages)
 		}
 	}
 	l.sendMessages()
-	for _, r := range l.node.Replica.Reads() {
-		l.node.reads.setIndex(r)
+	for _, r := range l.replica.Reads() {
+		l.reads.setIndex(r)
 	}
-	l.state = l.node.Replica.State()
-	l.node.raftApplied.Store(uint64(l.state.Applied))
+	l.state = l.replica.State()
+	l.shared.raftApplied.Store(uint64(l.state.Applied))
 	return nil
 }
 
@@ -463,49 +487,49 @@ func (l *loopState) queueAppend(a *replica.Append) {
 		l.postponed = nil
 	}
 	l.pacer.appending++
-	l.node.lookahead.unwritten.push(a.Entries)
-	l.node.writer.queued.Add(1)
-	l.node.writer.queue.Put(a)
+	l.lookahead.unwritten.push(a.Entries)
+	l.writer.queued.Add(1)
+	l.writer.queue.Put(a)
 }
 
 // updateLeadership looks for changes since the last turn: of the leader or the term, and whether
 // the tasks of a leader can begin. It publishes the status.
 func (l *loopState) updateLeadership() {
-	applied := l.node.applied.Load()
-	lead := l.node.leading.Load()
+	applied := l.shared.applied.Load()
+	lead := l.shared.leading.Load()
 	switch {
 	case l.state.Role != raft.StateLeader:
 		if lead != nil {
-			l.node.leading.Store(nil)
+			l.shared.leading.Store(nil)
 		}
 	case lead == nil || lead.term != l.state.Term:
 		lead = &leaderTerm{term: l.state.Term, base: l.inheritedTime()}
-		l.node.leading.Store(lead)
+		l.shared.leading.Store(lead)
 		fallthrough
 	default:
 		if !lead.ready && applied.Position.Term == lead.term {
-			now, base := l.node.now(), max(lead.base, applied.Elapsed)
-			l.node.leading.Store(&leaderTerm{
+			now, base := l.now(), max(lead.base, applied.Elapsed)
+			l.shared.leading.Store(&leaderTerm{
 				term: lead.term, ready: true, at: applied.Position.Index, base: base,
-				clock: &leaderClock{elapsed: base, at: now, limit: now + l.node.Settings.ElectionTimeout},
+				clock: &leaderClock{elapsed: base, at: now, limit: now + l.settings.ElectionTimeout},
 			})
 			if base > applied.Elapsed {
-				l.node.LogTime() // the next leader can no longer inherit that time
+				l.time.requestEntry() // the next leader can no longer inherit that time
 			}
-			l.node.loop.Signal() // changes and reads may have waited for this
+			l.input.signal() // changes and reads may have waited for this
 		}
 	}
-	if old, leader := l.node.status.Load(), shownLeader(l.state); old.Leader != leader || old.Term != l.state.Term {
+	if old, leader := l.shared.status.Load(), shownLeader(l.state); old.Leader != leader || old.Term != l.state.Term {
 		if leader != 0 && leader != old.Leader {
-			l.elected = l.node.now()
+			l.elected = l.now()
 		}
 		if leader != 0 {
-			l.node.monitor.noteLeader(leader, l.state.Term)
+			l.monitor.noteLeader(leader, l.state.Term)
 			l.elections.report(l)
 		}
 		l.publishStatus(l.state)
-		l.node.loop.Signal() // reads and commands may have waited for a leader
-		l.node.leaderChanged.notify()
+		l.input.signal() // reads and commands may have waited for a leader
+		l.shared.leaderChanged.notify()
 		return
 	}
 	l.publishStatus(l.state)
@@ -516,5 +540,5 @@ func (l *loopState) updateLeadership() {
 // acknowledged a write that still waits for the applier here, and a read that asks no other member would miss it.
 func (l *loopState) publishStatus(r replica.State) {
 	r.SoleVoter = r.SoleVoter && l.memberChanges.configuring == 0 && r.Applied >= l.memberChanges.commitAtChange
-	publishStatus(l.node, r)
+	l.storeStatus(r)
 }

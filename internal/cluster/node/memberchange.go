@@ -48,7 +48,7 @@ func (l *loopState) dropLeaderChanges(batch []*proposal.Proposal, term ident.Ter
 	return slices.DeleteFunc(batch, func(p *proposal.Proposal) bool {
 		own := p.Command.Kind == command.KindMemberChange && p.Command.AuthRevision == command.ByLeader
 		if own {
-			l.node.queue.Fail([]uint64{p.Command.Origin.Sequence}, term, ErrNotLeader)
+			l.proposals.Fail([]uint64{p.Command.Origin.Sequence}, term, ErrNotLeader)
 		}
 		return own
 	})
@@ -96,7 +96,7 @@ func (l *loopState) strictReconfig(c *command.Command) bool {
 	case command.ByLenientMember:
 		return false
 	}
-	return l.node.Settings.StrictReconfigCheck
+	return l.settings.StrictReconfigCheck
 }
 
 // memberChanges holds the membership changes that wait on the leader. The leader proposes one at a
@@ -129,7 +129,7 @@ func (l *loopState) extractMemberChanges(batch []*proposal.Proposal, term ident.
 		change := p.Command.Kind == command.KindMemberChange
 		if change {
 			l.memberChanges.add(term, p.Command)
-			l.node.loop.Signal()
+			l.input.signal()
 		}
 		return change
 	})
@@ -160,7 +160,7 @@ func (l *loopState) proposeMemberChanges() error {
 // canChangeMembers reports whether the leader may propose a change: it has applied an entry of its own term and all
 // earlier changes, and the configuration is not joint.
 func (l *loopState) canChangeMembers() bool {
-	lead, c := l.node.leading.Load(), &l.memberChanges
+	lead, c := l.shared.leading.Load(), &l.memberChanges
 	return lead != nil && lead.term == l.state.Term && lead.ready && l.state.Applied >= lead.at &&
 		c.proposed == 0 && c.configuring == 0 && l.state.Applied >= c.applied && !l.state.Joint
 }
@@ -180,11 +180,11 @@ func (l *loopState) proposeMemberChange(next waitingChange) (done bool, err erro
 		l.rejectMemberChange(rejectError, command.ErrMemberChange.Error())
 		return true, nil
 	}
-	if version := l.node.Applied().MachineVersion; change.UsesRoles() && version < machine.RolesVersion {
+	if version := l.shared.Applied().MachineVersion; change.UsesRoles() && version < machine.RolesVersion {
 		l.rejectMemberChange(rejectError, NeedsVersion(machine.RolesVersion, version).Error())
 		return true, nil
 	}
-	m, a := l.node.Replica.Machine(), l.activity(l.strictReconfig(&next.command))
+	m, a := l.replica.Machine(), l.activity(l.strictReconfig(&next.command))
 	if next.command.AuthRevision == command.ByLeader {
 		a.MaxLearners = math.MaxInt
 		if slices.ContainsFunc(change.Steps, func(s command.MemberStep) bool { return s.Op == command.RemoveMember && a.Peers[s.ID].Connected }) {
@@ -196,29 +196,29 @@ func (l *loopState) proposeMemberChange(next waitingChange) (done bool, err erro
 	case errors.Is(err, member.ErrChangeInProgress):
 		return false, nil
 	case err != nil:
-		l.node.Logger.Warn("rejected a membership change", zap.Error(err))
+		l.logger.Warn("rejected a membership change", zap.Error(err))
 		l.rejectMemberChange(rejectError, err.Error())
 		return true, nil
 	}
-	if takesVote(change, l.node.Identity.Member) && l.memberChanges.handedOver != l.state.Term {
+	if takesVote(change, l.self) && l.memberChanges.handedOver != l.state.Term {
 		// If this leader loses its vote, another member should make the change. This one would step down in the middle.
 		// If no other member takes over, the change comes back and this member makes it anyway.
 		l.memberChanges.handedOver = l.state.Term
 		if to, found := l.pickTransferee(func(id ident.MemberID) bool { return takesVote(change, id) }); found {
 			message, cause := "transferring leadership before this member is removed", "%v was being removed"
-			if !removes(change, l.node.Identity.Member) {
+			if !removes(change, l.self) {
 				message = "transferring leadership before this member becomes an observer"
 				cause = "%v was becoming an observer"
 			}
-			l.node.Logger.Info(message, zap.Stringer("to", to))
-			l.transfer(to, event.Textf(cause, l.node.Identity.Member))
+			l.logger.Info(message, zap.Stringer("to", to))
+			l.transfer(to, event.Textf(cause, l.self))
 			l.rejectMemberChange(rejectRetry, "")
 			return true, l.dispatch()
 		}
 	}
 	next.command.AuthRevision = command.ByMember // as in every entry; strictness concerns only the leader
 	entry := l.encode(nil, []command.Command{next.command})
-	switch err := l.node.Replica.ProposeChange(member.Proposal(change, entry)); {
+	switch err := l.replica.ProposeChange(member.Proposal(change, entry)); {
 	case errors.Is(err, raft.ErrProposalDropped):
 		// If this member still leads, an immediate retry would be dropped again.
 		l.rejectMemberChange(l.dropReason(), "")
@@ -245,14 +245,15 @@ func takesVote(change command.MemberChange, id ident.MemberID) bool {
 // activity returns which members are connected, healthy, in quarantine and how far their logs reach, so that
 // member.Check can refuse an unsafe change. With strict, a change must leave a connected majority.
 func (l *loopState) activity(strict bool) member.Activity {
-	a := member.Activity{Leader: l.node.Identity.Member, Peers: make(map[ident.MemberID]member.Peer),
-		Strict: strict, MaxLearners: int(l.node.Settings.MaxLearners)}
-	a.Peers[a.Leader] = member.Peer{Connected: true, Healthy: true, Match: l.state.Last, Quarantined: l.node.Trust.atLeast(Accused)}
-	for _, f := range l.node.Replica.Followers(nil) {
-		since, ok := l.node.Transport.Active(f.ID)
-		a.Peers[f.ID] = member.Peer{Connected: ok, Match: f.Match, Quarantined: l.node.HasCorruptAlarm(f.ID),
-			KeepsUp: f.State == replica.Replicating && l.node.monitor.keepsUp(f.ID),
-			Healthy: ok && l.node.Clock.Wall().Sub(since) >= time.Duration(member.HealthInterval)}
+	a := member.Activity{Leader: l.self, Peers: make(map[ident.MemberID]member.Peer),
+		Strict: strict, MaxLearners: int(l.settings.MaxLearners)}
+	a.Peers[a.Leader] = member.Peer{Connected: true, Healthy: true, Match: l.state.Last,
+		Quarantined: l.trust.atLeast(Accused)}
+	for _, f := range l.replica.Followers(nil) {
+		since, ok := l.transport.Active(f.ID)
+		a.Peers[f.ID] = member.Peer{Connected: ok, Match: f.Match, Quarantined: hasCorruptAlarm(l.replica, f.ID),
+			KeepsUp: f.State == replica.Replicating && l.monitor.keepsUp(f.ID),
+			Healthy: ok && l.clock.Wall().Sub(since) >= time.Duration(member.HealthInterval)}
 	}
 	return a
 }

@@ -72,12 +72,8 @@ import (
 	"holdfast/internal/lib/event"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/invariant"
-	"holdfast/internal/lib/mailbox"
-	"holdfast/internal/lib/metric"
 	"holdfast/internal/lib/throttle"
-	"holdfast/internal/state/auth"
 	"holdfast/internal/state/machine"
-	"holdfast/internal/storage/store"
 )
 
 // Config is what New needs. The replica, its log, its machine and the machine's store must be open. After Run has
@@ -147,6 +143,8 @@ func (c *Config) setDefaults() {
 // Node runs one member. All exported methods, also those of its parts, may be called from any goroutine.
 type Node struct {
 	Config
+	*env
+	*published
 
 	Peers      Peers
 	Snapshots  *transfer.Receiver
@@ -157,9 +155,8 @@ type Node struct {
 
 	queue     *proposal.Queue
 	reads     readQueue
-	inbox     inbox                                   // messages from other members
-	loopTasks mailbox.Mailbox[func(*loopState) error] // other tasks for the loop; see Node.runOnLoop
-	loop      mailbox.Mailbox[replica.Work]           // finished work for the replica; its wake channel wakes the loop
+	loop      loopInput
+	loopState loopState // only the loop uses it after New
 	writer    writer
 	flusher   flusher
 	applier   applier
@@ -169,96 +166,16 @@ type Node struct {
 	time      timekeeper
 	monitor   monitor
 	hub       *watch.Hub
-	metrics   *metrics
 
-	limited proposal.Reporter
-	purging *semaphore.Weighted // held during a purge
-	ids     atomic.Uint64       // see NewID
+	limited  proposal.Reporter
+	purging  *semaphore.Weighted // held during a purge
+	ids      atomic.Uint64       // see NewID
+	archived atomic.Int64        // see KeepVersions
 
-	current  atomic.Pointer[Handle] // see Hold
-	archived atomic.Int64           // see KeepVersions
-
-	status   atomic.Pointer[Status]
-	applied  atomic.Pointer[store.Applied]
-	lastTick atomic.Int64 // when the loop last ticked, in the node's time; 0 before the first tick
-	// leaderHeard is when the member last led or got a heartbeat, in the node's time; 0 if it never has.
-	leaderHeard atomic.Int64
-	// raftApplied is the index up to which raft knows that entries are applied. raft may still read the log above it.
-	raftApplied   atomic.Uint64
-	leading       atomic.Pointer[leaderTerm]
-	followers     atomic.Pointer[[]Follower] // see Followers
-	leaderChanged broadcast                  // the term or the leader that this member knows
-	stateChanged  broadcast                  // the alarms or the migration state
-	ready         chan struct{}              // see Ready
-
-	life    context.Context // ends with ErrStopped when the node stops or has failed; its goroutines must end then
+	life    context.Context // ends with ErrStopped when the node stops or has failed
 	endLife context.CancelCauseFunc
-	stop    <-chan struct{} // of life
-	failed  chan struct{}   // closed after cause is set
-	once    sync.Once
-	cause   error
+	once    sync.Once // of Fail
 }
-
-// New creates a node. Run starts it.
-func New(c Config) *Node {
-	c.setDefaults()
-	s, m := &c.Settings, c.Replica.Machine()
-	n := &Node{
-		Config:     c,
-		TokenUses:  TokenUses{mailbox.New[*auth.Token]()},
-		AlarmCheck: make(AlarmCheck, 1),
-		purging:    semaphore.NewWeighted(1),
-		loop:       mailbox.New[replica.Work](),
-		loopTasks:  mailbox.New[func(*loopState) error](),
-		metrics:    newMetrics(c.Registerer),
-		ready:      make(chan struct{}),
-		failed:     make(chan struct{}),
-	}
-	n.life, n.endLife = context.WithCancelCause(context.Background())
-	n.stop = n.life.Done()
-	n.current.Store(newHandle(n.life, n.jobsConfig(), m))
-	quota, _ := s.Quota()
-	n.Space = Space{node: n, Quota: quota, wanted: make(chan struct{}, 1)}
-	n.limited = proposal.Reporter{Member: c.Identity.Member, Now: n.now, Logger: c.Logger, Events: c.Events}
-	n.queue = proposal.NewQueue(proposal.QueueConfig{
-		Member: c.Identity.Member, Boot: c.Boot, Timeout: n.requestTimeout(),
-		MaxCount: int(s.MaxPendingRequests), MaxBytes: int(s.MaxPendingBytes),
-		Now: n.now, Load: n.applier.load, Corrupt: n.Corrupt, NoSpace: n.Space.refusesGrowth,
-		Limited: n.limited.Report, AskAllowance: n.askAllowance,
-	})
-	n.writer = writer{
-		node: n, queue: mailbox.New[*replica.Append](), tasks: mailbox.New[func() error](),
-		prepare: make(chan struct{}, 1),
-	}
-	n.applier = applier{
-		node: n, queue: mailbox.New[replica.Work](), pause: make(chan pauseRequest),
-		lastIndex: m.Applied().Index, alarms: m.Alarms(),
-	}
-	n.lookahead = lookahead{node: n, wake: make(chan struct{}, 1)}
-	n.flusher.node, n.Peers.node, n.Trust.node = n, n, n
-	n.reads.init(c.Boot)
-	n.leaderChanged.init()
-	n.stateChanged.init()
-	n.monitor.init(n)
-	n.initTransfers()
-	n.hub = watch.New(n.KV(), watch.Options{
-		ViewMaxAge: n.Settings.ViewMaxAge,
-		RingBytes:  s.WatchCacheBytes, RingMaxBytes: min(watch.DefaultRingGrowth*s.WatchCacheBytes, s.MemoryShare(16)),
-		Streams: int(s.MaxWatchStreams), Watchers: int(s.MaxWatches), WatcherBytes: s.MaxWatchBytes, Writers: c.Writers,
-	})
-	n.applied.Store(new(m.State()))
-	publishStatus(n, n.Replica.State())
-	n.Trust.mu.corrupt = make(chan struct{})
-	n.Space.small.ranOut.Store(c.NoSpaceFile.Exists)
-	n.Space.small.kept = c.NoSpaceFile.Exists
-	n.Space.noteAlarms()
-	n.Checker.Begin(n)
-	metric.Collect(c.Registerer, func(r metric.Report) { report(n, r) })
-	return n
-}
-
-// now returns the node's monotonic time.
-func (n *Node) now() time.Duration { return n.Clock.Now() }
 
 // Watch returns the hub of the watchers.
 func (n *Node) Watch() *watch.Hub { return n.hub }
@@ -271,14 +188,14 @@ func (n *Node) Run(ctx context.Context) error {
 	defer end()
 	n.Peers.updateTransport()
 	start := func(name string, run func() error) { group.Go(func() { n.supervise(name, run) }) }
-	start("loop", func() error { return runLoop(n) })
+	start("loop", n.loopState.run)
 	start("writer", n.writer.run)
 	start("applier", n.applier.run)
 	start("flusher", n.flusher.run)
 	start("watchers", func() error { return n.hub.Run(running) }) // those that lag; the applier serves the others
 	for name, run := range map[string]func(){
 		"maintenance": n.runMaintenance,
-		"counter":     func() { n.queue.RunCounter(n.stop, n.scanSize, n.loop.Signal) },
+		"counter":     func() { n.queue.RunCounter(n.stop, n.scanSize, n.loop.signal) },
 		"lookahead":   n.lookahead.run,
 		"preparer":    n.writer.runPreparer,
 		"checker":     func() { n.Checker.Run(running) },
@@ -293,10 +210,10 @@ func (n *Node) Run(ctx context.Context) error {
 	}
 	select {
 	case <-ctx.Done():
-		transferBeforeStop(n)
+		n.transferBeforeStop()
 	case <-n.failed:
 		n.Checker.Failed(n.cause)
-		n.Peers.recordDataLost(n.cause)
+		n.recordDataLost(n.cause)
 	}
 	n.endLife(ErrStopped)
 	end()
@@ -355,3 +272,6 @@ func (n *Node) Failed() <-chan struct{} { return n.failed }
 // it was asked after the start. After five seconds without a leader, it is enough to have applied everything that the
 // log knew as committed at the start.
 func (n *Node) Ready() <-chan struct{} { return n.ready }
+
+// NewID returns an id that no run of this member has used.
+func (n *Node) NewID() uint64 { return n.Boot + n.ids.Add(1) }

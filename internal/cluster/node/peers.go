@@ -7,6 +7,8 @@ import (
 
 	"go.uber.org/zap"
 
+	"holdfast/internal/cluster/replica"
+	"holdfast/internal/cluster/snapshot/transfer"
 	"holdfast/internal/cluster/transport"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/member"
@@ -14,9 +16,19 @@ import (
 
 // Peers is the node's side of the connections with other members. It is the Handler of the transport.
 type Peers struct {
-	node         *Node
+	*env
+	replica   *replica.Replica
+	transport Transport
+	monitor   *monitor
+	snapshots *transfer.Receiver
+	loop      *loopInput
+	fail      func(error) // Node.Fail
+
 	members      atomic.Pointer[[]member.Member] // as last passed to the transport, with the removed ones
 	callHandlers sync.Map                        // CallHandler by name; see HandleCall
+
+	// transferCalls answer the peer calls about snapshots, which depend on the member that asks.
+	transferCalls map[string]func(from ident.MemberID, request []byte) ([]byte, error)
 
 	mu struct {
 		sync.Mutex                             // orders the calls of SetPeers
@@ -27,7 +39,7 @@ type Peers struct {
 // updateTransport passes the current members to the transport, and the removed ones, whose connections it must refuse.
 // The applier calls it, or another goroutine while the applier does not run.
 func (p *Peers) updateTransport() {
-	members := p.node.Replica.Machine().AllMembers()
+	members := p.replica.Machine().AllMembers()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.members.Store(&members)
@@ -67,17 +79,17 @@ func (p *Peers) setPeers(members []member.Member) {
 		}
 		list = append(list, transport.Peer{ID: m.ID, URLs: urls, Observer: m.Observer})
 	}
-	p.node.Transport.SetPeers(list, removed)
+	p.transport.SetPeers(list, removed)
 }
 
 // checkChanged calls updateTransport if the members have changed. It runs before the callers of a batch are answered.
 // So when a caller learns that a member was added, this member already talks to the new one.
 func (p *Peers) checkChanged() {
-	if sameSlice(p.node.Replica.Machine().AllMembers(), *p.members.Load()) {
+	if sameSlice(p.replica.Machine().AllMembers(), *p.members.Load()) {
 		return
 	}
 	p.updateTransport()
-	if p.IsRemoved(p.node.Identity.Member) {
+	if p.IsRemoved(p.self) {
 		p.stopRemoved(ErrRemoved)
 	}
 }
@@ -91,17 +103,11 @@ func (p *Peers) IsRemoved(id ident.MemberID) bool {
 // stopRemoved stops the member because the cluster has removed it. It runs on for an election timeout,
 // because the other members may need what it still has to send.
 func (p *Peers) stopRemoved(why error) {
-	p.node.runOnLoop(func(l *loopState) error {
+	p.loop.run(func(l *loopState) error {
 		if l.stopAt == 0 {
-			l.node.Logger.Info("the cluster has removed this member; stopping", zap.Error(why))
-			l.stopAt, l.stopCause = l.node.now()+l.node.Settings.ElectionTimeout, why
+			l.logger.Info("the cluster has removed this member; stopping", zap.Error(why))
+			l.stopAt, l.stopCause = l.now()+l.settings.ElectionTimeout, why
 		}
 		return nil
 	})
-}
-
-// runOnLoop passes a function to the loop, which runs it in its next turn.
-func (n *Node) runOnLoop(do func(*loopState) error) {
-	n.loopTasks.Put(do)
-	n.loop.Signal()
 }

@@ -11,28 +11,18 @@ import (
 	"holdfast/internal/state/machine"
 )
 
-// requestTimeout returns how long a command may take: five seconds for the queue and the disk, as
-// in etcd, and two elections.
-func (n *Node) requestTimeout() time.Duration { return 5*time.Second + 2*n.Settings.ElectionTimeout }
-
-// extraTime returns how much longer requests may wait after their timeout. It is positive if a very large command has
-// made progress within the last requestTimeout. That command's caller and those behind it will get their answers.
-func (n *Node) extraTime() time.Duration {
-	return time.Duration(n.applier.patientUntil.Load()) - n.now()
-}
-
 // timeoutError returns the error for a command that began at started and has timed out. Like etcd's, it names
 // the likely cause: an election shortly after its start, or a connection to the leader or to a majority that
 // has not lasted since.
 func (l *loopState) timeoutError(started time.Duration) error {
-	if l.elected > 0 && started > l.elected-2*l.node.Settings.ElectionTimeout && started < l.elected {
+	if l.elected > 0 && started > l.elected-2*l.settings.ElectionTimeout && started < l.elected {
 		return ErrTimeoutLeaderLoss
 	}
 	stayedConnected := func(id ident.MemberID) bool {
-		began, ok := l.node.Transport.Active(id)
-		return ok && l.node.Clock.Wall().Sub(began) >= l.node.now()-started
+		began, ok := l.transport.Active(id)
+		return ok && l.clock.Wall().Sub(began) >= l.now()-started
 	}
-	leader, self := l.state.Leader, l.node.Identity.Member
+	leader, self := l.state.Leader, l.self
 	if leader == self && !l.hasQuorum(stayedConnected) || leader != self && leader != 0 && !stayedConnected(leader) {
 		return ErrTimeoutConnLost
 	}
@@ -41,9 +31,9 @@ func (l *loopState) timeoutError(started time.Duration) error {
 
 // hasQuorum reports whether a majority of the voters are this member or connected.
 func (l *loopState) hasQuorum(connected func(ident.MemberID) bool) bool {
-	count, voters := 0, l.node.Replica.Machine().ConfState().GetVoters()
+	count, voters := 0, l.replica.Machine().ConfState().GetVoters()
 	for _, id := range voters {
-		if ident.MemberID(id) == l.node.Identity.Member || connected(ident.MemberID(id)) {
+		if ident.MemberID(id) == l.self || connected(ident.MemberID(id)) {
 			count++
 		}
 	}
@@ -110,7 +100,7 @@ func (n *Node) askAllowance(writes []*proposal.Proposal) {
 	for _, p := range writes {
 		n.queue.Readmit(p, n.Space.allow(&p.Command))
 	}
-	n.loop.Signal()
+	n.loop.signal()
 }
 
 // enqueue puts a command into the queue with its origin and deadline, and wakes the loop. It refuses a client's command
@@ -129,7 +119,7 @@ func (n *Node) enqueue(c command.Command, caller Caller, allowed bool) (*proposa
 		return nil, err
 	}
 	if first {
-		n.loop.Signal()
+		n.loop.signal()
 	}
 	if c.Kind == command.KindLeaseRenew {
 		wakeup.Signal(n.lookahead.wake)

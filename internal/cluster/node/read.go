@@ -175,7 +175,7 @@ func (n *Node) ReadIndex(ctx context.Context) error {
 		return err
 	}
 	if first {
-		n.loop.Signal()
+		n.loop.signal()
 	}
 	timeout := n.Clock.NewTimer(n.requestTimeout())
 	defer timeout.Stop()
@@ -191,7 +191,7 @@ func (n *Node) ReadIndex(ctx context.Context) error {
 			n.metrics.readsFailed.Inc()
 			return ErrTimeout
 		}
-		extra := n.extraTime()
+		extra := n.applier.extraTime()
 		if extra <= 0 {
 			return ErrTimeoutAppliedIndex
 		}
@@ -209,7 +209,7 @@ func (n *Node) confirmLeader(ctx context.Context) (ident.Index, error) {
 	if err != nil {
 		return 0, err
 	}
-	n.loop.Signal()
+	n.loop.signal()
 	n.reads.mu.Lock()
 	if batch.confirmed == nil {
 		batch.confirmed = make(chan struct{})

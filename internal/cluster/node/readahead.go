@@ -21,14 +21,13 @@ const (
 // the node is ready. After a crash, everything that the store had not flushed is applied again. In
 // a large store most of that time would be spent on looking up one key after another.
 func (a *applier) readAhead(work []replica.Work) {
-	n := a.node
-	if closed(n.ready) {
+	if closed(a.shared.ready) {
 		return
 	}
 	keys := writtenKeys(work)
 	var readers sync.WaitGroup
 	for part := range slices.Chunk(keys, len(keys)/aheadReaders+1) {
-		readers.Go(func() { n.Warm(part) })
+		readers.Go(func() { _ = a.shared.KV().Prefetch(part) }) // the applier meets the same failure and reports it
 	}
 	readers.Wait()
 }

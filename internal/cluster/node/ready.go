@@ -23,23 +23,23 @@ type readiness struct {
 // applied that the log knew as committed at the start. A new member that has applied nothing yet is not ready.
 func (l *loopState) checkReady(applied ident.Index) {
 	r := &l.readiness
-	if closed(l.node.ready) {
+	if closed(l.shared.ready) {
 		return
 	}
-	if l.node.Trust.atLeast(Wrong) {
+	if l.trust.atLeast(Wrong) {
 		// A member whose state is wrong refuses reads until it is repaired. It must run to be
 		// repaired, so a start must not wait for it.
-		close(l.node.ready)
+		close(l.shared.ready)
 		return
 	}
 	if r.target == 0 && l.state.Leader != 0 {
-		r.leaderlessSince = l.node.now()
-		if _, began := l.node.ClusterTime(); began && l.state.SoleVoter {
+		r.leaderlessSince = l.now()
+		if _, began := l.time.clusterTime(); began && l.state.SoleVoter {
 			r.target = max(1, r.floor)
 		}
 		if r.batch == nil && r.target == 0 {
-			r.batch, _, _ = l.node.reads.join()
-			l.node.loop.Signal()
+			r.batch, _, _ = l.reads.join()
+			l.input.signal()
 		}
 		if r.batch != nil && closed(r.batch.done) {
 			if r.batch.err == nil {
@@ -48,13 +48,13 @@ func (l *loopState) checkReady(applied ident.Index) {
 			r.batch = nil
 		}
 	}
-	if r.target == 0 && l.state.Leader == 0 && l.node.now()-r.leaderlessSince >= leaderlessReadyTimeout && applied > 0 {
+	if r.target == 0 && l.state.Leader == 0 && l.now()-r.leaderlessSince >= leaderlessReadyTimeout && applied > 0 {
 		r.target = max(1, r.floor)
 	}
-	if l.node.Space.Verdict().LeftBehind {
+	if l.space.Verdict().LeftBehind {
 		r.target = max(1, r.floor) // it cannot catch up, and must be able to say why
 	}
 	if r.target > 0 && applied >= r.target {
-		close(l.node.ready)
+		close(l.shared.ready)
 	}
 }

@@ -32,17 +32,17 @@ func (l *loopState) resend() bool {
 	if !r.due {
 		return true
 	}
-	if l.node.now() < r.next {
+	if l.now() < r.next {
 		return false
 	}
 	r.due = false
-	for list := l.node.queue.ForwardedIn(l.state.Term); len(list) > 0; {
+	for list := l.proposals.ForwardedIn(l.state.Term); len(list) > 0; {
 		number, n := list[0].Number, 1
 		for n < len(list) && list[n].Number == number {
 			n++
 		}
 		l.sendForward(number, n, func(i int) *command.Command { return &list[i].Command })
-		r.copied, r.next, list = max(r.copied, number), l.node.now()+l.node.Settings.HeartbeatInterval, list[n:]
+		r.copied, r.next, list = max(r.copied, number), l.now()+l.settings.HeartbeatInterval, list[n:]
 	}
 	return true
 }
@@ -51,7 +51,7 @@ func (l *loopState) resend() bool {
 // queued again, unless the batch was also resent: that copy may have arrived, so the batch is only sent once
 // more under its number.
 func (p *Peers) Unsent(ms []transport.Message) {
-	p.node.runOnLoop(func(l *loopState) error {
+	p.loop.run(func(l *loopState) error {
 		for _, m := range ms {
 			f, err := decodeForward(m.Payload)
 			switch {

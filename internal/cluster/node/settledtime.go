@@ -70,9 +70,9 @@ func (k *timekeeper) learnFromVote(m *raftpb.Message) {
 // settleTime records the present time if this member leads, and the time is settled. Only the loop makes entries, so
 // none is made between the check and the reading of the clock.
 func (l *loopState) settleTime() {
-	n := l.node
-	if now, leading := n.ClusterTime(); leading && l.state.Appended <= l.state.Commit && n.Leases().Len() > 0 {
-		n.time.learn(settledTime{l.state.Term, now})
+	now, leading := l.time.clusterTime()
+	if leading && l.state.Appended <= l.state.Commit && l.replica.Machine().Leases().Len() > 0 {
+		l.time.learn(settledTime{l.state.Term, now})
 	}
 }
 
@@ -81,14 +81,14 @@ func (l *loopState) settleTime() {
 // leases that it has renewed would end early.
 func (l *loopState) inheritedTime() uint64 {
 	// Unwritten entries replace those of the log, so they are searched first.
-	for _, e := range slices.Backward(l.node.lookahead.unwritten.all()) {
+	for _, e := range slices.Backward(l.lookahead.unwritten.all()) {
 		if term := ident.Term(e.GetTerm()); term < l.state.Term {
-			return l.node.time.settledIn(term)
+			return l.time.settledIn(term)
 		}
 	}
-	term, err := l.node.Replica.Log().Term(l.state.Appended - 1) // the last entry is the empty one of the new term
+	term, err := l.replica.Log().Term(l.state.Appended - 1) // the last entry is the empty one of the new term
 	if err != nil {
 		return 0 // the time of the log is always safe: it only lengthens leases
 	}
-	return l.node.time.settledIn(term)
+	return l.time.settledIn(term)
 }

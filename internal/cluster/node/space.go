@@ -4,11 +4,15 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.uber.org/zap"
 
 	"holdfast/internal/cluster/health"
+	"holdfast/internal/cluster/proposal"
+	"holdfast/internal/cluster/replica"
 	"holdfast/internal/cluster/space"
 	"holdfast/internal/lib/directory"
+	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/wakeup"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/machine"
@@ -21,7 +25,19 @@ import (
 // alarm is applied, the alarm is listed and every member refuses. If only its disk is full and a majority has ample
 // room, it stops taking entries instead; see withhold.go. Small writes go on for a while; see allowance.go.
 type Space struct {
-	node  *Node
+	*env
+	shared     *published
+	replica    *replica.Replica
+	trust      *TrustState
+	monitor    *monitor
+	limited    *proposal.Reporter
+	alarmCheck AlarmCheck
+
+	// See Config.
+	fs           vfs.FS
+	minFreeBytes uint64
+	noSpaceFile  NoSpaceFile
+
 	Quota int64 // of live keys and values; a command that would reach it is refused; 0 means no quota
 
 	disk        atomic.Pointer[space.Disk] // the last measurement; only the flusher changes it
@@ -44,18 +60,17 @@ type Space struct {
 func (s *Space) Verdict() space.Verdict { return s.verdictOn(s.disk.Load()) }
 
 func (s *Space) verdictOn(disk *space.Disk) space.Verdict {
-	n := s.node
-	state, _ := n.Health()
-	status := n.status.Load()
+	state := s.monitor.current.Load().state
+	status := s.shared.status.Load()
 	return space.Decide(&space.Facts{
 		Disk:       disk,
-		Garbage:    n.current.Load().jobs.Garbage(),
+		Garbage:    s.shared.current.Load().jobs.Garbage(),
 		LogBlocked: s.spareError.Load() != nil || s.spareFailed.Load(),
 		StoreBytes: s.storeBytes.Load(),
 		EntryBytes: s.entryBytes.Load(),
 
 		Quota:        s.Quota,
-		Live:         n.applied.Load().LiveBytes,
+		Live:         s.shared.applied.Load().LiveBytes,
 		QuotaRefused: s.exceeded.Load(),
 
 		Alarmed:       s.alarmed(),
@@ -67,8 +82,8 @@ func (s *Space) verdictOn(disk *space.Disk) space.Verdict {
 		Missed:      s.missed.Load(),
 		Leading:     status.Leading,
 		Observer:    status.Observer,
-		Untrusted:   n.Trust.atLeast(Wrong),
-		Dispensable: n.monitor.dispensable.Load(),
+		Untrusted:   s.trust.atLeast(Wrong),
+		Dispensable: s.monitor.dispensable.Load(),
 		TurnsAway:   state.TurnsAway,
 		LeftBehind:  state.TurnsAway && state.Fault == health.DiskFull,
 	})
@@ -77,13 +92,13 @@ func (s *Space) verdictOn(disk *space.Disk) space.Verdict {
 // alarmed reports whether a NOSPACE alarm is raised for any member.
 func (s *Space) alarmed() bool {
 	isNoSpace := func(a machine.Alarm) bool { return a.Type == command.AlarmNoSpace }
-	return slices.ContainsFunc(s.node.Replica.Machine().Alarms(), isNoSpace)
+	return slices.ContainsFunc(s.replica.Machine().Alarms(), isNoSpace)
 }
 
 // ownAlarm reports whether NOSPACE is raised for this member.
 func (s *Space) ownAlarm() bool {
-	own := machine.Alarm{Member: s.node.Identity.Member, Type: command.AlarmNoSpace}
-	return slices.Contains(s.node.Replica.Machine().Alarms(), own)
+	own := machine.Alarm{Member: s.self, Type: command.AlarmNoSpace}
+	return slices.Contains(s.replica.Machine().Alarms(), own)
 }
 
 // requestCheck makes the flusher check the disk at once. At full speed, much is written between two regular checks.
@@ -93,7 +108,7 @@ func (s *Space) requestCheck() { wakeup.Signal(s.wanted) }
 // grow many times faster than the log, whose new segments cause the other checks.
 func (s *Space) noteKeys() {
 	if d := s.disk.Load(); d != nil && d.Known {
-		if change := s.node.Replica.Machine().DeletionBytes() - d.Deletion; max(change, -change) > d.Reserve/16 {
+		if change := s.replica.Machine().DeletionBytes() - d.Deletion; max(change, -change) > d.Reserve/16 {
 			s.requestCheck()
 		}
 	}
@@ -110,32 +125,32 @@ func (s *Space) setSpareError(err error) {
 	s.entryBytes.Store(0)
 	s.spareError.Store(new(err))
 	s.spareFailed.Store(true)
-	s.node.AlarmCheck.Trigger()
+	s.alarmCheck.Trigger()
 }
 
 // measure asks the disk and the store for their part of the facts.
 func (s *Space) measure(m *machine.Machine) *space.Disk {
-	n, db, keys := s.node, m.DB(), m.KeyCount()
+	db, keys := m.DB(), m.KeyCount()
 	d := &space.Disk{
-		Reserve: int64(n.MinFreeBytes), WasFull: s.Verdict().DiskFull, Floor: int64(db.LevelBytes() / 2),
+		Reserve: int64(s.minFreeBytes), WasFull: s.Verdict().DiskFull, Floor: int64(db.LevelBytes() / 2),
 		Deletion: keys.DeletionBytes(m.Leases().Len()), Counted: keys.Counted, Covered: keys.Covered,
 	}
-	if n.MinFreeBytes == 0 {
+	if s.minFreeBytes == 0 {
 		return d
 	}
-	d.NoInodes = directory.LacksInodes(n.FS, n.Settings.DataDir, space.ReservedInodes)
-	if usage, err := directory.Usage(n.FS, n.Settings.DataDir); err == nil {
+	d.NoInodes = directory.LacksInodes(s.fs, s.settings.DataDir, space.ReservedInodes)
+	if usage, err := directory.Usage(s.fs, s.settings.DataDir); err == nil {
 		d.Known, d.Free, d.Manifest = true, int64(usage.AvailBytes), db.ManifestRoom()
 	}
 	if d.Known && !d.Covered { // whether it Covers is decided for good, so the size must be current
-		_ = n.WithStore(func(db *store.DB) error {
+		_ = s.shared.WithStore(func(db *store.DB) error {
 			s.storeBytes.Store(int64(db.Usage()))
 			return nil
 		})
 	}
 	// Asking the store can wait for a sync of its manifest. With more room than this, the memtables fit anyway.
 	if d.Known && d.Free-d.Deletion < int64(4*db.LevelBytes()) {
-		_ = n.WithStore(func(db *store.DB) error { // a closed store flushes nothing
+		_ = s.shared.WithStore(func(db *store.DB) error { // a closed store flushes nothing
 			d.Unflushed = int64(db.Metrics().MemTable.Size)
 			d.Free = min(d.Free, int64(db.Free())) // a flush may have ended meanwhile
 			return nil
@@ -144,9 +159,10 @@ func (s *Space) measure(m *machine.Machine) *space.Disk {
 	return d
 }
 
-// check measures the disk, and acts on a change of the verdict. Only the flusher calls it.
-func (s *Space) check() {
-	n, m := s.node, s.node.Replica.Machine()
+// check measures the disk, and acts on a change of the verdict. Only the flusher calls it, with the index that the
+// store has flushed.
+func (s *Space) check(durable ident.Index) {
+	m := s.replica.Machine()
 	last, d := s.disk.Load(), s.measure(m)
 	s.spareFailed.Store(s.spareError.Load() != nil)
 	v := s.verdictOn(d)
@@ -161,12 +177,12 @@ func (s *Space) check() {
 		s.entryBytes.Store(v.EntryBytes)
 	}
 	if d.Known {
-		s.diskForecast.observe(n, "disk", v.Remainder-d.Reserve)
+		s.diskForecast.observe(s.env, "disk", v.Remainder-d.Reserve)
 	}
 	if s.Quota > 0 {
-		s.quotaForecast.observe(n, "quota", s.Quota-n.applied.Load().LiveBytes)
+		s.quotaForecast.observe(s.env, "quota", s.Quota-s.shared.applied.Load().LiveBytes)
 	}
-	s.measureAllowance(v) // before d is published, so that no write finds a full disk without a bound
+	s.measureAllowance(v, durable) // before d is published, so no write finds a full disk without a bound
 	s.disk.Store(d)
 	if v.DiskFull != d.WasFull || v.DiskFull != s.logged.DiskFull {
 		s.announce()
@@ -174,11 +190,11 @@ func (s *Space) check() {
 	s.noteAlarms()
 	s.keepCause()
 	if v.DiskFull != s.logged.DiskFull {
-		n.current.Load().jobs.Measure() // the store now tolerates another amount of garbage
+		s.shared.current.Load().jobs.Measure() // the store now tolerates another amount of garbage
 		s.logDisk(v)
 	}
 	if v.Exempt && !s.logged.Exempt {
-		n.Logger.Warn("the disk lacks the room to delete all keys, so a large deletion can stop this member; "+
+		s.logger.Warn("the disk lacks the room to delete all keys, so a large deletion can stop this member; "+
 			"writes are accepted as before: free up space, or enlarge the disk",
 			zap.Int64("deletion-bytes", d.Deletion), zap.Int64("missing-bytes", v.Uncovered))
 	}
@@ -188,18 +204,17 @@ func (s *Space) check() {
 // logDisk logs that the disk has become full, or has space again.
 func (s *Space) logDisk(v space.Verdict) {
 	const refused = "writes that grow the store are refused, but reads, deletes and compactions continue"
-	n := s.node
 	switch cause := s.spareError.Load(); {
 	case !v.DiskFull:
-		n.Logger.Info("there is enough disk space again; writes that grow the store are accepted")
+		s.logger.Info("there is enough disk space again; writes that grow the store are accepted")
 	case cause != nil: // the log may be on another disk than the data directory, and cause names its directory
-		n.Logger.Warn("the disk has no room for the next segment of the log; "+refused, zap.Error(*cause))
+		s.logger.Warn("the disk has no room for the next segment of the log; "+refused, zap.Error(*cause))
 	case v.Cause == space.NoDiskSpace:
-		n.Logger.Warn("free disk space is below --min-free-bytes; "+refused+": free up space, or enlarge the disk",
-			zap.String("directory", n.Settings.DataDir), zap.Int64("free-bytes", v.Remainder+v.SetAside),
-			zap.Uint64("wanted-bytes", n.MinFreeBytes), zap.Int64("deletion-bytes", v.SetAside))
+		s.logger.Warn("free disk space is below --min-free-bytes; "+refused+": free up space, or enlarge the disk",
+			zap.String("directory", s.settings.DataDir), zap.Int64("free-bytes", v.Remainder+v.SetAside),
+			zap.Uint64("wanted-bytes", s.minFreeBytes), zap.Int64("deletion-bytes", v.SetAside))
 	default:
-		n.Logger.Warn(v.Reason()+"; "+refused, zap.String("directory", n.Settings.DataDir))
+		s.logger.Warn(v.Reason()+"; "+refused, zap.String("directory", s.settings.DataDir))
 	}
 }
 
@@ -208,8 +223,9 @@ func (s *Space) logDisk(v space.Verdict) {
 //
 // The quota counts live keys and values, so deletes lower it at once. It is checked before the
 // proposal, so commands that are under way at that moment can exceed it by their size.
-func (n *Node) CheckSpace(bytes int64) error {
-	s := &n.Space
+func (n *Node) CheckSpace(bytes int64) error { return n.Space.admit(bytes) }
+
+func (s *Space) admit(bytes int64) error {
 	v := s.Verdict()
 	switch {
 	case v.RefusesClients:
@@ -220,9 +236,9 @@ func (n *Node) CheckSpace(bytes int64) error {
 		return nil
 	case !s.exceeded.Swap(true):
 		// As in etcd, one request that does not fit raises the alarm, although smaller ones would fit.
-		n.Logger.Warn("a request does not fit into the quota (--quota-backend-bytes); "+
+		s.logger.Warn("a request does not fit into the quota (--quota-backend-bytes); "+
 			"writes that grow the store are refused from now on", zap.Int64("quota-bytes", s.Quota),
-			zap.Int64("live-bytes", n.applied.Load().LiveBytes), zap.Int64("request-bytes", bytes))
+			zap.Int64("live-bytes", s.shared.applied.Load().LiveBytes), zap.Int64("request-bytes", bytes))
 	}
 	s.announce()
 	return ErrNoSpace

@@ -22,7 +22,7 @@ type spaceForecast struct {
 
 // observe records how many bytes are left under a limit, and logs a warning if they will run out. It warns again when
 // half of the announced time is gone, but at most once a minute.
-func (f *spaceForecast) observe(n *Node, limit string, bytes int64) {
+func (f *spaceForecast) observe(n *env, limit string, bytes int64) {
 	now := n.now()
 	f.mu.Lock()
 	f.mu.series.Add(now, bytes)
@@ -33,7 +33,7 @@ func (f *spaceForecast) observe(n *Node, limit string, bytes int64) {
 	}
 	if left < f.warnedOf/2 || since > f.warnedOf/2 {
 		f.warnedAt, f.warnedOf = now, left
-		n.Logger.Warn("space is running out; \"holdfast status\" names the prefix that grows",
+		n.logger.Warn("space is running out; \"holdfast status\" names the prefix that grows",
 			zap.String("limit", limit), zap.Duration("time-left", left.Round(time.Second)),
 			zap.Int64("bytes-left", bytes))
 	}

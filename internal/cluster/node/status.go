@@ -33,12 +33,12 @@ type Status struct {
 }
 
 // Status returns the state of the node.
-func (n *Node) Status() Status {
-	s := *n.status.Load()
-	s.Applied = n.applied.Load().Position.Index
+func (p *published) Status() Status {
+	s := *p.status.Load()
+	s.Applied = p.applied.Load().Position.Index
 	s.Index = max(s.Index, s.Applied)
-	if closed(n.failed) {
-		s.Failed = n.cause
+	if closed(p.failed) {
+		s.Failed = p.cause
 	}
 	return s
 }
@@ -49,15 +49,15 @@ func shownLeader(r replica.State) ident.MemberID { return cmp.Or(r.Leader, r.Sus
 
 // servesAll reports whether a member that raft calls a learner is an observer. raft adopts a change before the machine
 // does. Only an observer is ever made of a voter, so it counts as one meanwhile, and its clients see no error.
-func servesAll(n *Node) bool {
-	self, found := n.Replica.Machine().Member(n.Identity.Member)
+func (l *loopState) servesAll() bool {
+	self, found := l.replica.Machine().Member(l.self)
 	return found && (self.Observer || !self.Learner)
 }
 
-// publishStatus makes the loop's view of raft available to Status.
-func publishStatus(n *Node, r replica.State) {
-	old := n.status.Load()
-	observer := r.Learner && servesAll(n)
+// storeStatus makes the loop's view of raft available to Status.
+func (l *loopState) storeStatus(r replica.State) {
+	old := l.shared.status.Load()
+	observer := r.Learner && l.servesAll()
 	s := Status{
 		Leader:    shownLeader(r),
 		Term:      r.Term,
@@ -71,14 +71,14 @@ func publishStatus(n *Node, r replica.State) {
 	if s.Leader == 0 && old != nil && old.Leader == 0 {
 		s.Leaderless = old.Leaderless
 	} else if s.Leader == 0 {
-		s.Leaderless = n.Clock.Wall()
+		s.Leaderless = l.clock.Wall()
 	}
 	if old != nil && *old == s {
 		return
 	}
 	changed := new(s) // a copy, so that the many calls without a change allocate nothing
-	n.status.Store(changed)
-	n.metrics.status(old, changed)
+	l.shared.status.Store(changed)
+	l.metrics.status(old, changed)
 }
 
 // LeaderContact returns when this member has last led, or has last got the heartbeat of a leader.
@@ -113,7 +113,10 @@ func (n *Node) Members(ctx context.Context, linearizable bool) ([]member.Member,
 }
 
 // Applied returns the store's applied record as of the last applied entry.
-func (n *Node) Applied() store.Applied { return *n.applied.Load() }
+func (p *published) Applied() store.Applied { return *p.applied.Load() }
 
 // Sizes returns the size of the store, the part of it that is in use, and the size of the live keys and values.
 func (n *Node) Sizes() mvcc.Sizes { return n.KV().Sizes() }
+
+// SnapshotsSending returns the number of members to which snapshots are being sent.
+func (n *Node) SnapshotsSending() int { return n.sender.Sending() }

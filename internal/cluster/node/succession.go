@@ -19,11 +19,11 @@ import (
 
 // priorityOf returns the priority of a member. Members tell it to each other when they connect; the log has none. It is
 // 0 for members of releases that have none.
-func (p *Peers) priorityOf(id ident.MemberID) int {
-	if id == p.node.Identity.Member {
-		return int(p.node.Settings.LeaderPriority)
+func (m *monitor) priorityOf(id ident.MemberID) int {
+	if id == m.self {
+		return int(m.settings.LeaderPriority)
 	}
-	h, _ := p.node.Transport.Hello(id)
+	h, _ := m.transport.Hello(id)
 	return int(h.Priority)
 }
 
@@ -31,18 +31,21 @@ func (p *Peers) priorityOf(id ident.MemberID) int {
 // member's state, and the progress, priority, alarms and connection of each
 // other voter.
 func (l *loopState) leadership() health.Leadership {
-	n := l.node
-	f := health.Leadership{State: l.state, Priority: int(n.Settings.LeaderPriority), Accused: n.Trust.atLeast(Accused),
+	f := health.Leadership{State: l.state, Priority: int(l.settings.LeaderPriority),
+		Accused:  l.trust.atLeast(Accused),
 		Changing: l.memberChanges.proposed == l.state.Term || l.memberChanges.configuring != 0}
-	for _, follower := range n.Replica.Followers(nil) {
+	for _, follower := range l.replica.Followers(nil) {
 		if follower.Learner {
 			continue
 		}
-		v := health.Voter{Follower: follower, Priority: n.Peers.priorityOf(follower.ID), Corrupt: n.HasCorruptAlarm(follower.ID),
-			Alarm: slices.ContainsFunc(n.Alarms(), func(a machine.Alarm) bool { return a.Member == follower.ID })}
-		v.Active = v.Active || slices.ContainsFunc(n.Followers(), func(seen Follower) bool { return seen.ID == v.ID && seen.Active })
-		v.Connection, v.Connected = n.Transport.Active(v.ID)
-		v.RoundTrip = n.Transport.RoundTrip(v.ID)
+		about := func(a machine.Alarm) bool { return a.Member == follower.ID }
+		v := health.Voter{Follower: follower, Priority: l.monitor.priorityOf(follower.ID),
+			Corrupt: hasCorruptAlarm(l.replica, follower.ID),
+			Alarm:   slices.ContainsFunc(l.replica.Machine().Alarms(), about)}
+		wasActive := func(seen Follower) bool { return seen.ID == v.ID && seen.Active }
+		v.Active = v.Active || slices.ContainsFunc(l.shared.Followers(), wasActive)
+		v.Connection, v.Connected = l.transport.Active(v.ID)
+		v.RoundTrip = l.transport.RoundTrip(v.ID)
 		f.Voters = append(f.Voters, v)
 	}
 	return f
@@ -51,35 +54,36 @@ func (l *loopState) leadership() health.Leadership {
 // decideLeadership is called with every tick. A leader hands over if another voter should lead, and a follower begins
 // an election if its leader has resigned.
 func (l *loopState) decideLeadership() {
-	n, m, facts := l.node, &l.node.monitor, l.leadership()
+	m, facts := l.monitor, l.leadership()
 	m.mu.Lock()
-	h, handOver := m.mu.succession.Decide(n.now(), facts)
+	h, handOver := m.mu.succession.Decide(l.now(), facts)
 	logStall, _ := m.mu.health.Stalls()
 	resigned := m.mu.health.Resigned(l.state.Leader, l.state.Term)
 	m.mu.Unlock()
 	switch {
 	case handOver && h.Cause.Urgent():
-		l.transfer(h.To, h.Reason(n.Identity.Member, logStall))
+		l.transfer(h.To, h.Reason(l.self, logStall))
 	case handOver:
 		m.questions <- h // has room, because no other question is under way
-	case resigned && n.Replica.Gone(l.state.Leader, n.Peers.priorityOf):
+	case resigned && l.replica.Gone(l.state.Leader, l.monitor.priorityOf):
 		l.elections.explain(l, "%v heard no majority and had stepped down", l.state.Leader)
-		n.Logger.Warn("the leader hears no majority and has stepped down; electing another one now", zap.Stringer("leader", l.state.Leader))
+		l.logger.Warn("the leader hears no majority and has stepped down; electing another one now",
+			zap.Stringer("leader", l.state.Leader))
 	}
 }
 
 // noteLeader is called when a leader becomes known, maybe this member.
 func (m *monitor) noteLeader(id ident.MemberID, term ident.Term) {
-	n := m.node
-	n.Logger.Info("the cluster has a new leader", zap.Stringer("leader", id), zap.Uint64("term", uint64(term)), zap.Bool("this-member", id == n.Identity.Member))
+	m.logger.Info("the cluster has a new leader", zap.Stringer("leader", id), zap.Uint64("term", uint64(term)),
+		zap.Bool("this-member", id == m.self))
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.mu.succession.NoteLeader(n.now(), id, n.Peers.priorityOf)
+	m.mu.succession.NoteLeader(m.now(), id, m.priorityOf)
 }
 
 // pickTransferee returns the best successor of a leader that is about to go. exclude may be nil.
 func (l *loopState) pickTransferee(exclude func(ident.MemberID) bool) (id ident.MemberID, found bool) {
-	m, facts := &l.node.monitor, l.leadership()
+	m, facts := l.monitor, l.leadership()
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.mu.succession.Best(facts, func(v health.Voter) bool { return exclude == nil || !exclude(v.ID) })
@@ -87,7 +91,6 @@ func (l *loopState) pickTransferee(exclude func(ident.MemberID) bool) (id ident.
 
 // askSuccessors asks the voters that decideLeadership has chosen whether they can lead, and passes the answers to the loop.
 func (m *monitor) askSuccessors(ctx context.Context) {
-	n := m.node
 	for {
 		select {
 		case <-ctx.Done():
@@ -97,20 +100,20 @@ func (m *monitor) askSuccessors(ctx context.Context) {
 			for _, id := range h.Reach {
 				request = binary.BigEndian.AppendUint64(request, uint64(id))
 			}
-			soon, cancel := context.WithTimeout(ctx, n.Settings.ElectionTimeout)
-			answer, err := n.Transport.Call(soon, h.To, CallLead, request)
+			soon, cancel := context.WithTimeout(ctx, m.settings.ElectionTimeout)
+			answer, err := m.transport.Call(soon, h.To, CallLead, request)
 			cancel()
 			refusal := string(answer)
 			// Only a member of a release that does not know the call answers with an error. It cannot decline.
 			if _, older := errors.AsType[*transport.RemoteError](err); err != nil && !older {
 				refusal = "it does not answer: " + err.Error()
 			}
-			n.runOnLoop(func(l *loopState) error {
+			m.loop.run(func(l *loopState) error {
 				facts := l.leadership()
 				m.mu.Lock()
 				defer m.mu.Unlock()
-				if m.mu.succession.Answer(n.now(), facts, h, refusal) {
-					l.transfer(h.To, h.Reason(n.Identity.Member, 0))
+				if m.mu.succession.Answer(m.now(), facts, h, refusal) {
+					l.transfer(h.To, h.Reason(m.self, 0))
 				}
 				return nil
 			})
@@ -120,8 +123,7 @@ func (m *monitor) askSuccessors(ctx context.Context) {
 
 // refusalToLead answers CallLead: it returns why this member should not lead now, or "". The request has the ids of the
 // other voters that follow the leader. They must not lose their leader by the handover.
-func (p *Peers) refusalToLead(ctx context.Context, request []byte) string {
-	n := p.node
+func (n *Node) refusalToLead(ctx context.Context, request []byte) string {
 	switch {
 	case len(request)%8 != 0:
 		return "the request is malformed"

@@ -11,8 +11,8 @@ import (
 
 // recordTerms records the changes of the term in work, which was applied just now to a store that stood at before.
 func (a *applier) recordTerms(before ident.Position, work []replica.Work) error {
-	if a.node.applied.Load().Position.Term == before.Term {
+	if a.shared.applied.Load().Position.Term == before.Term {
 		return nil
 	}
-	return a.node.Replica.Machine().DB().AddTermBounds(replica.TermBounds(before, work))
+	return a.replica.Machine().DB().AddTermBounds(replica.TermBounds(before, work))
 }

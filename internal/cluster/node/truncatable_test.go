@@ -11,11 +11,10 @@ import (
 
 // The log is kept as far as raft may still read it, even if the store has flushed more.
 func TestCuttable(t *testing.T) {
-	n := new(Node)
-	n.flusher.node = n
+	n := new(published)
 	n.raftApplied.Store(5)
 	for durable, want := range map[ident.Index]ident.Index{3: 3, 5: 5, 9: 5} {
-		if got := n.flusher.truncatable(durable); got != want {
+		if got := n.truncatable(durable); got != want {
 			t.Errorf("flushed up to %d: cut through %d, want %d", durable, got, want)
 		}
 	}

@@ -48,7 +48,7 @@ func TestStopBeforeAdoption(t *testing.T) {
 	check(t, r.stop())
 	at := ident.Position{Index: 50, Term: 3}
 	meta := &raftpb.SnapshotMetadata{Index: new(uint64(at.Index)), Term: new(uint64(at.Term))}
-	if err := r.writer.adopt(meta); !errors.Is(err, nodeerror.ErrStopping) {
+	if err := r.writer.adopter.adopt(meta); !errors.Is(err, nodeerror.ErrStopping) {
 		t.Errorf("adopting a snapshot that the stop has taken: %v", err)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"holdfast/internal/cluster/proposal"
 	"holdfast/internal/cluster/transport"
 	"holdfast/internal/state/machine"
 )
@@ -24,9 +25,12 @@ const (
 
 // TrustState holds the member's trust level.
 type TrustState struct {
-	node  *Node
-	level atomic.Int32
-	mu    struct {
+	proposals *proposal.Queue
+	loop      *loopInput
+
+	discarding atomic.Bool // the store is damaged, so entries are dropped instead of applied
+	level      atomic.Int32
+	mu         struct {
 		sync.Mutex
 		corrupt chan struct{} // closed while reads and writes are refused
 	}
@@ -38,7 +42,6 @@ func (g *TrustState) atLeast(s Trust) bool { return g.Level() >= s }
 // Set sets the member's trust level. When the member stops being Trusted, all undecided commands of clients are
 // answered with ErrCorrupt, because their replies would come from a state that may be wrong.
 func (g *TrustState) Set(s Trust) {
-	n := g.node
 	g.mu.Lock()
 	was := Trust(g.level.Swap(int32(s)))
 	switch {
@@ -49,11 +52,11 @@ func (g *TrustState) Set(s Trust) {
 	}
 	g.mu.Unlock()
 	if s != Trusted && was == Trusted {
-		n.queue.FailClients(ErrCorrupt)
+		g.proposals.FailClients(ErrCorrupt)
 	}
 	if (s >= Accused) != (was >= Accused) {
-		n.runOnLoop(func(l *loopState) error {
-			l.node.Replica.Abstain(n.Trust.atLeast(Accused))
+		g.loop.run(func(l *loopState) error {
+			l.replica.Abstain(g.atLeast(Accused))
 			return nil
 		})
 	}
@@ -64,10 +67,12 @@ func (g *TrustState) Level() Trust { return Trust(g.level.Load()) }
 
 // SetDiscarding decides whether committed entries are discarded instead of applied. This is for a member whose state is
 // not trusted, until Refetch has replaced the state. The replacement also ends the discarding.
-func (g *TrustState) SetDiscarding(discard bool) { g.node.applier.discarding.Store(discard) }
+func (g *TrustState) SetDiscarding(discard bool) { g.discarding.Store(discard) }
 
 // Corrupt reports whether the member refuses reads and writes because its state is not trusted.
-func (n *Node) Corrupt() bool { return n.Trust.atLeast(Doubted) }
+func (n *Node) Corrupt() bool { return n.Trust.corrupt() }
+
+func (g *TrustState) corrupt() bool { return g.atLeast(Doubted) }
 
 // CorruptNotify returns a channel that is closed while the member refuses reads and writes because its
 // state is not trusted.
@@ -79,7 +84,9 @@ func (n *Node) CorruptNotify() <-chan struct{} {
 
 // Damaged reports whether the store is damaged and must not be read. A read that meets the damage
 // would stop the member. It remains true until another store has replaced this one.
-func (n *Node) Damaged() bool { return n.applier.discarding.Load() }
+func (n *Node) Damaged() bool { return n.Trust.damaged() }
+
+func (g *TrustState) damaged() bool { return g.discarding.Load() }
 
 // A Checker decides about the member's trust level. The node notifies it of the events below.
 // Only Run and Hash may block.

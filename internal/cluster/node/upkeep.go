@@ -108,7 +108,7 @@ func (n *Node) Purge(ctx context.Context) (maintenance.Purged, error) {
 		Reserve: n.MinFreeBytes, Corrupt: n.Corrupt, Applied: n.Applied, Followers: n.Followers,
 		BeginLog:          func() error { return n.writer.do(n.Replica.Log().BeginPurge) },
 		ContinueLog:       func(through ident.Index) (bool, error) { return n.writer.continuePurge(through, h) },
-		Truncatable:       n.flusher.truncatable,
+		Truncatable:       n.truncatable,
 		RemoveOtherStores: n.stores.RemoveAll,
 	})
 }

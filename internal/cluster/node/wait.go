@@ -49,10 +49,10 @@ func waitUntil(ctx context.Context, n *Node, b *broadcast, timeout time.Duration
 	return nil
 }
 
-// await waits until c delivers. It returns false if the node stops or fails first.
-func await[T any](n *Node, c <-chan T) bool {
+// await waits until c delivers. It returns false if stop is closed first.
+func await[T any](stop <-chan struct{}, c <-chan T) bool {
 	select {
-	case <-n.stop:
+	case <-stop:
 		return false
 	case <-c:
 		return true

@@ -17,9 +17,9 @@ import (
 func (l *loopState) withholds(m *raftpb.Message) bool {
 	switch m.GetType() {
 	case raftpb.MsgHeartbeat, raftpb.MsgApp, raftpb.MsgPreVote, raftpb.MsgVote:
-		return l.node.monitor.withdraws.Load()
+		return l.monitor.withdraws.Load()
 	case raftpb.MsgHeartbeatResp: // each would make the leader send entries or a snapshot again
-		return l.node.Space.Verdict().Entries == space.NoEntries
+		return l.space.Verdict().Entries == space.NoEntries
 	}
 	return false
 }
@@ -29,7 +29,7 @@ func (l *loopState) hasRoomFor(m *transport.Message) bool {
 	if m.Raft.GetType() != raftpb.MsgApp {
 		return true
 	}
-	s := &l.node.Space
+	s := l.space
 	switch v := s.Verdict(); v.Entries {
 	case space.NoEntries, space.MeteredEntries:
 		if v.Entries == space.NoEntries || s.entryBytes.Add(-int64(m.Size())) <= 0 {

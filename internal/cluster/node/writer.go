@@ -7,8 +7,10 @@ import (
 
 	"holdfast/internal/cluster/nodeerror"
 	"holdfast/internal/cluster/replica"
+	"holdfast/internal/cluster/snapshot/transfer"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/mailbox"
+	"holdfast/internal/lib/throttle"
 )
 
 // The log is a series of segment files. A spare is a segment that is created ahead, so that no append waits for it.
@@ -20,7 +22,15 @@ const idleInterval = time.Second
 
 // writer is the state of the goroutine that owns the log.
 type writer struct {
-	node    *Node
+	*env
+	shared    *published
+	replica   *replica.Replica
+	writers   *throttle.Writers
+	space     *Space
+	snapshots *transfer.Receiver
+	adopter   *adopter
+	loop      *loopInput
+
 	queue   mailbox.Mailbox[*replica.Append]
 	prepare chan struct{}                 // holds a token while a spare segment is wanted
 	tasks   mailbox.Mailbox[func() error] // run after the appends queued before them; an error stops the member
@@ -45,7 +55,7 @@ func (w *writer) do(task func() error) error {
 	select {
 	case err := <-done:
 		return err
-	case <-w.node.stop:
+	case <-w.stop:
 		return nodeerror.ErrStopping
 	}
 }
@@ -53,7 +63,7 @@ func (w *writer) do(task func() error) error {
 // mayShorten reports whether the log may lose the entries that the store h has flushed (node.N3). It may not if another
 // store is current or on its way, because that store may be older and need the log.
 func (w *writer) mayShorten(h *Handle) bool {
-	return !w.node.Snapshots.Refetching() && h == w.node.current.Load()
+	return !w.snapshots.Refetching() && h == w.shared.current.Load()
 }
 
 // truncate has the log truncated up to an index that the store h has flushed, if mayShorten allows it by then.
@@ -62,7 +72,7 @@ func (w *writer) truncate(through ident.Index, h *Handle) {
 		if !w.mayShorten(h) {
 			return nil // a later truncation includes this one
 		}
-		return w.node.Replica.Log().Truncate(through)
+		return w.replica.Log().Truncate(through)
 	})
 }
 
@@ -71,7 +81,7 @@ func (w *writer) continuePurge(through ident.Index, h *Handle) (bool, error) {
 	done := false
 	err := w.do(func() (err error) {
 		if w.mayShorten(h) {
-			done, err = w.node.Replica.Log().ContinuePurge(through)
+			done, err = w.replica.Log().ContinuePurge(through)
 		}
 		return err
 	})
@@ -82,8 +92,8 @@ func (w *writer) continuePurge(through ident.Index, h *Handle) (bool, error) {
 // and then runs the tasks. When the log is idle it appends a mark, by which a
 // later start can tell a lost write from one that never happened.
 func (w *writer) run() error {
-	log := w.node.Replica.Log()
-	ticker := w.node.Clock.NewTicker(idleInterval)
+	log := w.replica.Log()
+	ticker := w.clock.NewTicker(idleInterval)
 	defer ticker.Stop()
 	var appends []*replica.Append
 	quietTicks := 0
@@ -96,10 +106,10 @@ func (w *writer) run() error {
 			if err := w.write(appends); err != nil {
 				return err
 			}
-			log.Evict(w.node.flusher.evictable())
+			log.Evict(w.shared.evictable())
 			if now := log.Bytes(); now != size { // a new segment has begun
-				size, w.resized = now, w.node.now()
-				w.node.Space.requestCheck()
+				size, w.resized = now, w.now()
+				w.space.requestCheck()
 			}
 			w.wantSpare()
 		}
@@ -115,7 +125,7 @@ func (w *writer) run() error {
 			continue // more may have arrived in the meantime
 		}
 		select {
-		case <-w.node.stop:
+		case <-w.stop:
 			return nil
 		case <-w.queue.Wake():
 		case <-w.tasks.Wake():
@@ -139,12 +149,11 @@ func (w *writer) run() error {
 // write appends entries to the log and syncs it, adopts the snapshots among them, and returns the
 // finished appends to the loop.
 func (w *writer) write(appends []*replica.Append) error {
-	n := w.node
-	n.Writers.Begin()
-	defer n.Writers.End()
+	w.writers.Begin()
+	defer w.writers.End()
 	for len(appends) > 0 {
 		if s := appends[0].Snapshot; s != nil {
-			if err := w.adopt(s.GetMetadata()); err != nil {
+			if err := w.adopter.adopt(s.GetMetadata()); err != nil {
 				return err
 			}
 		}
@@ -152,21 +161,21 @@ func (w *writer) write(appends []*replica.Append) error {
 		for count < len(appends) && appends[count].Snapshot == nil {
 			count++
 		}
-		n.Writers.BeginLogWrite(dataBytes(appends[:count]))
-		synced, err := n.Replica.WriteLog(appends[:count], n.now)
-		n.Writers.EndLogWrite()
+		w.writers.BeginLogWrite(dataBytes(appends[:count]))
+		synced, err := w.replica.WriteLog(appends[:count], w.now)
+		w.writers.EndLogWrite()
 		w.written.Add(uint64(count))
 		if err != nil {
 			return err
 		}
 		if synced > 0 {
-			n.metrics.logSync.Observe(synced.Seconds())
+			w.metrics.logSync.Observe(synced.Seconds())
 		}
 		finished := make([]replica.Work, 0, count)
 		for _, a := range appends[:count] {
 			finished = append(finished, a)
 		}
-		n.loop.Put(finished...)
+		w.loop.finished.Put(finished...)
 		appends = appends[count:]
 	}
 	return nil
@@ -189,10 +198,10 @@ const spareTime = 10 * time.Second
 // log needs. If disk space is scarce, it removes all of them, and otherwise one
 // for each spareTime without a new segment.
 func (w *writer) dropSpares() error {
-	v := w.node.Space.Verdict()
-	for v.DiskFull || v.Spare < 0 || w.node.now()-w.resized >= spareTime {
-		w.resized = w.node.now()
-		if dropped, err := w.node.Replica.Log().DropSpare(); !dropped {
+	v := w.space.Verdict()
+	for v.DiskFull || v.Spare < 0 || w.now()-w.resized >= spareTime {
+		w.resized = w.now()
+		if dropped, err := w.replica.Log().DropSpare(); !dropped {
 			return err
 		}
 	}
@@ -203,8 +212,8 @@ func (w *writer) dropSpares() error {
 // one is ready. One can be ready although the last attempt failed, because a
 // truncation leaves old segments for reuse; the error is then cleared.
 func (w *writer) wantSpare() {
-	if !w.node.Replica.Log().WantsSpare() {
-		w.node.Space.setSpareError(nil)
+	if !w.replica.Log().WantsSpare() {
+		w.space.setSpareError(nil)
 		return
 	}
 	if !w.preparing {
@@ -215,17 +224,17 @@ func (w *writer) wantSpare() {
 
 // runPreparer creates the log's next segment in the background, so that no append waits for it.
 func (w *writer) runPreparer() {
-	for await(w.node, w.prepare) {
-		made, err := w.node.Replica.Log().MakeSpare()
+	for await(w.stop, w.prepare) {
+		made, err := w.replica.Log().MakeSpare()
 		// An error is not a failure yet. The current segment still has space, and the check of the free
 		// space refuses commands that grow the store before it is full. The writer asks again.
-		w.node.Space.setSpareError(err)
+		w.space.setSpareError(err)
 		w.tasks.Put(func() error {
 			w.preparing = false
 			if made == "" {
 				return nil
 			}
-			return w.node.Replica.Log().AddSpare(made)
+			return w.replica.Log().AddSpare(made)
 		})
 	}
 }
