@@ -7,6 +7,7 @@ import (
 
 	"holdfast/internal/api/server"
 	"holdfast/internal/config"
+	"holdfast/internal/feature/recovery/backupsource"
 	"holdfast/internal/lib/filelimit"
 	"holdfast/internal/lib/logqueue"
 	"holdfast/internal/lib/metric"
@@ -28,7 +29,8 @@ func (m *Member) reportFacts(r metric.Report, quota int64) {
 		float64(m.node.Auth().Tokens()))
 	r.Gauge("etcd_disk_defrag_inflight", "Whether a defragmentation is running: always 0, because none is needed.", 0)
 	backup := 0.0
-	last, _, _ := m.node.LastBackup(false) // without a backup, last is zero and BackupTime finds nothing
+	// without a backup, last is zero and BackupTime finds nothing
+	last, _, _ := backupsource.Last(m.node, false)
 	if at, ok := m.services.Cluster.BackupTime(last.Mark); ok {
 		backup = float64(at.UnixMilli()) / 1000
 	}

@@ -16,6 +16,7 @@ import (
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/cluster/transport"
 	"holdfast/internal/feature/diagnose/doctor"
+	"holdfast/internal/feature/recovery/backupsource"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/parallel"
@@ -63,7 +64,7 @@ func (m *Member) collectOverview(ctx context.Context) (*holdfastpb.OverviewRespo
 	for _, a := range m.node.Alarms() {
 		o.Alarms = append(o.Alarms, &holdfastpb.OverviewAlarm{Member: uint64(a.Member), Type: int32(a.Type)})
 	}
-	if last, ok, err := m.node.LastBackup(o.Archive); ok && err == nil {
+	if last, ok, err := backupsource.Last(m.node, o.Archive); ok && err == nil {
 		o.BackupRevision, o.BackupTime = int64(last.Revision), m.madeAt(last.Revision)
 	}
 	return o, nil

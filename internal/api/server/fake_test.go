@@ -26,6 +26,7 @@ import (
 	"holdfast/internal/state/machine"
 	"holdfast/internal/state/member"
 	"holdfast/internal/state/mvcc"
+	"holdfast/internal/storage/store"
 	"holdfast/internal/testkit/memnet"
 )
 
@@ -181,11 +182,7 @@ func (f *fakeNode) Quarantine() string {
 	return ""
 }
 
-func (f *fakeNode) Backup(context.Context, *node.BackupPoint, bool) (*node.Backup, error) {
-	return nil, node.ErrNoLeader
-}
-
-func (f *fakeNode) ConfirmBackup(context.Context, uint64) error { return node.ErrNoLeader }
+func (f *fakeNode) WithStore(func(*store.DB) error) error { return node.ErrNoLeader }
 
 func (f *fakeNode) Repair(context.Context) (integrity.Repaired, error) {
 	if !f.Corrupt() {

@@ -14,16 +14,23 @@ import (
 
 	"holdfast/internal/api/access"
 	"holdfast/internal/api/rpcerror"
-	"holdfast/internal/cluster/node"
+	"holdfast/internal/state/command"
+	"holdfast/internal/state/machine"
+	"holdfast/internal/storage/store"
 	"holdfast/internal/testkit/memnet"
 )
 
 // slowBackups is a member whose backups never begin.
 type slowBackups struct{ *appliedNode }
 
-func (slowBackups) Backup(ctx context.Context, _ *node.BackupPoint, _ bool) (*node.Backup, error) {
+func (n slowBackups) WithStore(do func(*store.DB) error) error { return do(n.machine.DB()) }
+
+func (n slowBackups) Propose(ctx context.Context, c command.Command) (machine.Reply, error) {
+	if c.Kind != command.KindBackupMark {
+		return n.appliedNode.Propose(ctx, c)
+	}
 	<-ctx.Done()
-	return nil, ctx.Err()
+	return machine.Reply{}, ctx.Err()
 }
 
 // withoutPermit are the streams that do not end with their caller's rights, with the reasons.

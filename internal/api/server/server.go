@@ -59,6 +59,7 @@ import (
 	"holdfast/internal/state/machine"
 	"holdfast/internal/state/member"
 	"holdfast/internal/state/mvcc"
+	"holdfast/internal/storage/store"
 )
 
 // Node is the member as the server sees it. All methods may be called from any goroutine.
@@ -118,11 +119,8 @@ type Node interface {
 	Damaged() bool
 	// CorruptNotify returns a channel that is closed while Corrupt.
 	CorruptNotify() <-chan struct{}
-	// Backup takes a view of the store for a backup. It contains the whole store, or only what has
-	// changed since an earlier backup.
-	Backup(ctx context.Context, since *node.BackupPoint, confirms bool) (*node.Backup, error)
-	// ConfirmBackup records that a client has stored a backup.
-	ConfirmBackup(ctx context.Context, mark uint64) error
+	// WithStore calls its argument while it holds the current store.
+	WithStore(func(*store.DB) error) error
 }
 
 // Server serves the API of one member. All methods may be called from any goroutine.

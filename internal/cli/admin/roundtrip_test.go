@@ -14,6 +14,7 @@ import (
 	"holdfast/internal/cli/connect"
 	"holdfast/internal/feature/recovery/archive"
 	"holdfast/internal/feature/recovery/backup"
+	"holdfast/internal/feature/recovery/backupsource"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/clock"
 	"holdfast/internal/lib/timetext"
@@ -110,7 +111,7 @@ func (r *roundTrip) writeWithJumps(offset time.Duration) {
 }
 
 func (r *roundTrip) backUp(at time.Time) {
-	b, err := r.seat.Backup(r.t.Context(), nil, true)
+	b, err := backupsource.Open(r.t.Context(), r.seat, nil, true)
 	check(r.t, err)
 	dir, err := backup.Open(vfs.Default, r.backups)
 	check(r.t, err)

@@ -9,7 +9,7 @@ import (
 	"google.golang.org/grpc"
 
 	"holdfast/internal/api/rpcerror"
-	"holdfast/internal/cluster/node"
+	"holdfast/internal/feature/recovery/backupsource"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/event"
 	"holdfast/internal/lib/ident"
@@ -29,13 +29,13 @@ func (c *Service) Backup(
 		return err
 	}
 	defer releaseSlot()
-	var since *node.BackupPoint
+	var since *backupsource.Point
 	if r.Mark != 0 {
-		since = &node.BackupPoint{Mark: r.Mark, Revision: ident.Revision(r.Revision)}
+		since = &backupsource.Point{Mark: r.Mark, Revision: ident.Revision(r.Revision)}
 	}
 	ctx, cancel := context.WithCancel(stream.Context())
 	defer cancel()
-	b, err := c.host.Node.Backup(ctx, since, r.Confirms)
+	b, err := backupsource.Open(ctx, c.host.Node, since, r.Confirms)
 	if err != nil {
 		return rpcerror.ProposalFailed(err)
 	}
@@ -61,7 +61,7 @@ func (c *Service) Backup(
 func (c *Service) ConfirmBackup(
 	ctx context.Context, r *holdfastpb.ConfirmBackupRequest,
 ) (*holdfastpb.ConfirmBackupResponse, error) {
-	if err := c.host.Node.ConfirmBackup(ctx, r.Mark); err != nil {
+	if err := backupsource.Confirm(ctx, c.host.Node, r.Mark); err != nil {
 		return nil, rpcerror.ProposalFailed(err)
 	}
 	c.reportBackup(ctx, r.Mark, "stored")

@@ -43,32 +43,30 @@ import (
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/cluster/revtime"
 	"holdfast/internal/feature/recovery/archive"
+	"holdfast/internal/feature/recovery/backupsource"
 	"holdfast/internal/feature/recovery/objstore"
 	"holdfast/internal/lib/clock"
 	"holdfast/internal/lib/crypt"
 	"holdfast/internal/lib/ident"
-	"holdfast/internal/state/machine"
 	"holdfast/internal/state/member"
 	"holdfast/internal/storage/store"
 )
 
 // Node is a member as an Archiver needs it. Its methods may be called at any time.
 type Node interface {
+	backupsource.Node
 	ClusterID() ident.ClusterID
 	MemberID() ident.MemberID
 	Members(ctx context.Context, linearizable bool) ([]member.Member, error)
 	Status() node.Status
-	// Hold and WithStore keep the current store open while it is used.
+	// Hold keeps the current store open while it is used.
 	Hold() (*node.Handle, error)
-	WithStore(func(*store.DB) error) error
-	// BackupMarks returns the backup IDs that the store knows.
-	BackupMarks() ([]machine.BackupMark, error)
 	// ClusterTime reports whether this member leads and knows the time.
 	ClusterTime() (elapsed uint64, leading bool)
 	// Applied returns the applied record after the last entry.
 	Applied() store.Applied
-	// MarkBackup puts a backup ID into the log and returns when the store knows it.
-	MarkBackup(ctx context.Context) (id uint64, err error)
+	// NewID returns an id that no run of this member has used.
+	NewID() uint64
 	// HasEntry reports whether the log has an entry of a term, if it holds its index.
 	HasEntry(at ident.Position) (same, known bool)
 	// KeepVersions sets the revision above which compactions delete nothing; 0 means no limit.

@@ -9,6 +9,7 @@ import (
 	"go.uber.org/zap"
 
 	"holdfast/internal/feature/recovery/archive"
+	"holdfast/internal/feature/recovery/backupsource"
 	"holdfast/internal/state/machine"
 )
 
@@ -57,7 +58,7 @@ func (a *Archiver) renewBaseBackup(ctx context.Context, timeline *archive.Timeli
 	// An idle cluster is still at the position of its last base backup. The log entry of MarkBackup moves it on.
 	applied := a.Node.Applied().Position.Index
 	if bases := archive.BaseBackups(files); len(bases) > 0 && bases[0].End.Index >= applied {
-		if _, err := a.Node.MarkBackup(ctx); err != nil {
+		if _, err := backupsource.Mark(ctx, a.Node, a.Node.NewID()); err != nil {
 			return f, err
 		}
 		applied++

@@ -11,6 +11,7 @@ import (
 	"go.uber.org/zap"
 
 	"holdfast/internal/feature/recovery/archive"
+	"holdfast/internal/feature/recovery/backupsource"
 	"holdfast/internal/feature/recovery/objstore"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/wakeup"
@@ -26,7 +27,7 @@ func (a *Archiver) proposeBackupID(ctx context.Context) error {
 	if a.backupID != 0 {
 		return nil
 	}
-	backupID, err := a.Node.MarkBackup(ctx)
+	backupID, err := backupsource.Mark(ctx, a.Node, a.Node.NewID())
 	if err != nil {
 		return fmt.Errorf("put a mark for the archive into the log: %w", err)
 	}

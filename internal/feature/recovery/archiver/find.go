@@ -10,6 +10,7 @@ import (
 	"go.uber.org/zap"
 
 	"holdfast/internal/feature/recovery/archive"
+	"holdfast/internal/feature/recovery/backupsource"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/machine"
 )
@@ -108,7 +109,7 @@ func (a *Archiver) matchTimeline(ctx context.Context, timeline archive.Timeline)
 	} else if err != nil && !errors.Is(err, archive.ErrEmpty) {
 		return m, err
 	}
-	backups, err := a.Node.BackupMarks()
+	backups, err := backupsource.Marks(a.Node)
 	if err != nil {
 		return m, err
 	}
@@ -187,14 +188,14 @@ func (a *Archiver) checkForeignWriter(ctx context.Context, w *timelineWriter) er
 // more.
 func (a *Archiver) hasInHistoryAfterSync(ctx context.Context, header archive.Header, end archive.RestorePoint) (bool, error) {
 	for synced := false; ; synced = true {
-		backups, err := a.Node.BackupMarks()
+		backups, err := backupsource.Marks(a.Node)
 		if err != nil {
 			return false, err
 		}
 		if own := a.hasInHistory(backups, header, end); own || synced {
 			return own, nil
 		}
-		if _, err := a.Node.MarkBackup(ctx); err != nil {
+		if _, err := backupsource.Mark(ctx, a.Node, a.Node.NewID()); err != nil {
 			return false, fmt.Errorf("put a mark for the archive into the log: %w", err)
 		}
 	}

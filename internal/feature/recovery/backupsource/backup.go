@@ -1,4 +1,10 @@
-package node
+// Package backupsource is the member's side of a backup: it marks the backup in the log, and reads its contents from a
+// view of the store. Package backup has the files that a client writes.
+//
+// A store that has the mark of a backup continues that backup's history, so the next backup can be incremental.
+//
+// Use: Open, Send and Close, and then Confirm. The archive uses Mark and Marks.
+package backupsource
 
 import (
 	"context"
@@ -19,9 +25,17 @@ import (
 	"holdfast/internal/storage/store"
 )
 
-// BackupPoint identifies the state that a backup holds: the id of the mark that the backup left in
+// Node is a member as a backup needs it.
+type Node interface {
+	// Propose puts a command into the log, and returns when this member has applied it.
+	Propose(ctx context.Context, c command.Command) (machine.Reply, error)
+	// WithStore calls its argument while it holds the current store.
+	WithStore(func(*store.DB) error) error
+}
+
+// Point identifies the state that a backup holds: the id of the mark that the backup left in
 // the log, and the revision.
-type BackupPoint struct {
+type Point struct {
 	Mark     uint64
 	Revision ident.Revision
 }
@@ -29,7 +43,7 @@ type BackupPoint struct {
 // Backup is a view of the store that is sent to an operator. It is either whole or incremental:
 // only the changes since an earlier backup.
 type Backup struct {
-	Point     BackupPoint    // where a later incremental backup can continue
+	Point     Point          // where a later incremental backup can continue
 	Since     ident.Revision // revision of the earlier backup; 0 if this one is whole
 	Compacted ident.Revision
 	Reason    string // why it is whole although an incremental one was requested
@@ -52,12 +66,12 @@ const (
 	backupTooOld  = "more history was compacted since the last backup than is retained for backups"
 )
 
-// Backup opens a view of the store for a backup. With since, the backup is incremental if the store continues that
-// earlier backup and its history reaches back far enough. Before it opens the view, Backup puts a mark into the log,
+// Open opens a view of the store for a backup. With since, the backup is incremental if the store continues that
+// earlier backup and its history reaches back far enough. Before it opens the view, Open puts a mark into the log,
 // which needs a majority like every write. The errors are those of Propose and failures of the store.
-// With confirms, the backup counts as the last one only after ConfirmBackup.
-func (n *Node) Backup(ctx context.Context, since *BackupPoint, confirms bool) (*Backup, error) {
-	marks, err := n.BackupMarks()
+// With confirms, the backup counts as the last one only after Confirm.
+func Open(ctx context.Context, n Node, since *Point, confirms bool) (*Backup, error) {
+	marks, err := Marks(n)
 	if err != nil {
 		return nil, err
 	}
@@ -70,7 +84,7 @@ func (n *Node) Backup(ctx context.Context, since *BackupPoint, confirms bool) (*
 			mark = mark&^command.BackupSeries | m.ID&command.BackupSeries
 		}
 	}
-	if err := n.proposeMark(ctx, mark); err != nil {
+	if err := proposeMark(ctx, n, mark); err != nil {
 		return nil, err
 	}
 	var source *snapshot.Source
@@ -81,25 +95,26 @@ func (n *Node) Backup(ctx context.Context, since *BackupPoint, confirms bool) (*
 	if err != nil {
 		return nil, err
 	}
-	b := &Backup{source: source, known: known, forgets: len(marks) == machine.MaxBackups, Point: BackupPoint{mark, source.Header().Revision}}
+	b := &Backup{source: source, known: known, forgets: len(marks) == machine.MaxBackups}
+	b.Point = Point{mark, source.Header().Revision}
 	if err := b.begin(since); err != nil {
 		return nil, errors.Join(err, source.Close())
 	}
 	return b, nil
 }
 
-// MarkBackup puts a new backup mark into the log, and returns when this member's store knows it. A store that has the
-// mark continues the history of that backup, so a later backup of it can be incremental.
-func (n *Node) MarkBackup(ctx context.Context) (id uint64, err error) {
-	if id = n.NewID(); requested(id) {
+// Mark puts a new backup mark into the log, and returns it when this member's store knows it. id must be one that the
+// member has never used. The mark differs from it if it looks like that of a client's backup.
+func Mark(ctx context.Context, n Node, id uint64) (mark uint64, err error) {
+	if requested(id) {
 		id ^= command.BackupTag
 	}
-	return id, n.proposeMark(ctx, id)
+	return id, proposeMark(ctx, n, id)
 }
 
-// ConfirmBackup records that a client has stored the backup with a mark. The errors are those of Propose.
-func (n *Node) ConfirmBackup(ctx context.Context, mark uint64) error {
-	return n.proposeMark(ctx, command.BackupStored|mark&^command.BackupTag)
+// Confirm records that a client has stored the backup with a mark. The errors are those of Propose.
+func Confirm(ctx context.Context, n Node, mark uint64) error {
+	return proposeMark(ctx, n, command.BackupStored|mark&^command.BackupTag)
 }
 
 // requested tells the marks of backups that a client has requested from those that the archive leaves.
@@ -107,16 +122,16 @@ func requested(mark uint64) bool {
 	return mark&command.BackupTag == command.BackupBegun || mark&command.BackupTag == command.BackupStored
 }
 
-// LastBackup returns the mark in the log and the revision of the last backup that a client has stored. ok
+// Last returns the mark in the log and the revision of the last backup that a client has stored. ok
 // is false if there is none. The archive leaves marks too, and earlier releases did not tag a client's, so an
 // untagged mark counts only if archive is false.
-func (n *Node) LastBackup(archive bool) (last BackupPoint, ok bool, err error) {
-	marks, err := n.BackupMarks()
+func Last(n Node, archive bool) (last Point, ok bool, err error) {
+	marks, err := Marks(n)
 	for _, m := range slices.Backward(marks) {
 		if m.ID&command.BackupTag == command.BackupStored {
 			// The backup has the revision of its beginning, not that of its confirmation.
 			m = marks[slices.IndexFunc(marks, func(begun machine.BackupMark) bool { return (begun.ID^m.ID)&^command.BackupTag == 0 })]
-			return BackupPoint{m.ID, m.Revision}, true, nil
+			return Point{m.ID, m.Revision}, true, nil
 		}
 	}
 	marks = slices.DeleteFunc(marks, func(m machine.BackupMark) bool { return requested(m.ID) })
@@ -124,11 +139,11 @@ func (n *Node) LastBackup(archive bool) (last BackupPoint, ok bool, err error) {
 		return last, false, err
 	}
 	m := marks[len(marks)-1]
-	return BackupPoint{m.ID, m.Revision}, true, nil
+	return Point{m.ID, m.Revision}, true, nil
 }
 
-// BackupMarks returns the marks that the store knows, the oldest first.
-func (n *Node) BackupMarks() (marks []machine.BackupMark, err error) {
+// Marks returns the marks that the store knows, the oldest first.
+func Marks(n Node) (marks []machine.BackupMark, err error) {
 	err = n.WithStore(func(db *store.DB) error {
 		marks, err = machine.ReadBackups(db)
 		return err
@@ -137,7 +152,7 @@ func (n *Node) BackupMarks() (marks []machine.BackupMark, err error) {
 }
 
 // proposeMark puts a backup mark into the log.
-func (n *Node) proposeMark(ctx context.Context, id uint64) error {
+func proposeMark(ctx context.Context, n Node, id uint64) error {
 	_, err := n.Propose(ctx, command.Command{Kind: command.KindBackupMark, AuthRevision: command.ByMember, Payload: command.AppendBackupMark(nil, &command.BackupMark{ID: id})})
 	return err
 }
@@ -145,7 +160,7 @@ func (n *Node) proposeMark(ctx context.Context, id uint64) error {
 // begin makes the backup incremental if it can continue the earlier backup since: the store must have that
 // backup's mark, must not have been purged since, and must still have the history. Otherwise the backup stays
 // whole, and b.Reason says why.
-func (b *Backup) begin(since *BackupPoint) error {
+func (b *Backup) begin(since *Point) error {
 	view := b.source.View()
 	applied, err := store.ReadApplied(view)
 	if err != nil {

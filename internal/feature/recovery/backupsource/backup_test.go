@@ -1,4 +1,4 @@
-package node
+package backupsource
 
 import (
 	"context"
@@ -12,6 +12,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"holdfast/internal/cluster/node/nodetest"
 	"holdfast/internal/config"
 	"holdfast/internal/feature/migrate/etcdfile"
 	"holdfast/internal/feature/recovery/backup"
@@ -25,17 +26,26 @@ import (
 	"holdfast/internal/storage/store"
 )
 
+var check = nodetest.Check
+
+// start runs a cluster of one member.
+func start(t *testing.T) *nodetest.Member {
+	t.Helper()
+	_, all := nodetest.StartCluster(t, 1, nil)
+	return nodetest.Leader(t, all)
+}
+
 // save makes a backup in a directory, as "holdfast backup" does. whole forces a whole backup.
-func save(t *testing.T, r *rig, fs vfs.FS, whole bool) (f backup.File, reason string) {
+func save(t *testing.T, r *nodetest.Member, fs vfs.FS, whole bool) (f backup.File, reason string) {
 	t.Helper()
 	dir, err := backup.Open(fs, "backups")
 	check(t, err)
 	defer dir.Close()
-	var since *BackupPoint
+	var since *Point
 	if last, ok := dir.Last(); ok && !whole {
-		since = &BackupPoint{last.BackupID, last.Revision}
+		since = &Point{last.BackupID, last.Revision}
 	}
-	b, err := r.Backup(context.Background(), since, true)
+	b, err := Open(context.Background(), r, since, true)
 	check(t, err)
 	defer b.Close()
 	w, err := dir.Create(backup.Header{BackupID: b.Point.Mark, Since: b.Since, Compacted: b.Compacted, Time: time.Unix(int64(b.Point.Revision), 0)})
@@ -137,8 +147,7 @@ func TestBackupModel(t *testing.T) {
 }
 
 func modelBackups(t *testing.T, random *rand.Rand) {
-	r := start(t, vfs.NewMem(), nil)
-	defer r.stop()
+	r := start(t)
 	fs := vfs.NewMem()
 	ctx := context.Background()
 	do := func(c command.Command) machine.Reply {
@@ -203,7 +212,7 @@ func modelBackups(t *testing.T, random *rand.Rand) {
 		if !f.IsFull() {
 			parts++
 		}
-		want[f.Name] = holdings(t, r.KV(), r.machine.Leases(), r.machine.Auth())
+		want[f.Name] = holdings(t, r.KV(), r.Leases(), r.Auth())
 	}
 	if parts < 6 {
 		t.Errorf("only %d backups held changes alone", parts)
@@ -227,8 +236,7 @@ func modelBackups(t *testing.T, random *rand.Rand) {
 // that was not compacted before the later backup. A restore can also raise the revision and mark
 // the old ones as compacted.
 func TestBackupToRevision(t *testing.T) {
-	r := start(t, vfs.NewMem(), nil)
-	defer r.stop()
+	r := start(t)
 	fs := vfs.NewMem()
 	save(t, r, fs, false)
 	hashes := map[ident.Revision]uint32{}
@@ -237,7 +245,7 @@ func TestBackupToRevision(t *testing.T) {
 	hashes[1] = empty
 	write := func(n int) {
 		for i := range n {
-			reply, err := r.Propose(context.Background(), put(fmt.Sprint("k", i%7), fmt.Sprint(i)))
+			reply, err := r.Propose(context.Background(), nodetest.Put(fmt.Sprint("k", i%7), fmt.Sprint(i)))
 			check(t, errors.Join(err, reply.Err))
 			hash, _, _, err := r.KV().HashKV(context.Background(), reply.Revision)
 			check(t, err)
@@ -300,8 +308,7 @@ func TestBackupToRevision(t *testing.T) {
 // TestRestoredMembersAreAlike restores the same backups for each member of a new cluster. All
 // members must begin with the same records.
 func TestRestoredMembersAreAlike(t *testing.T) {
-	r := start(t, vfs.NewMem(), nil)
-	defer r.stop()
+	r := start(t)
 	fs := vfs.NewMem()
 	for i := range 30 {
 		for _, c := range []command.Command{
@@ -345,25 +352,24 @@ func TestRestoredMembersAreAlike(t *testing.T) {
 // does not know the earlier backup, or its history no longer reaches back to it, it sends a whole
 // backup and tells the reason.
 func TestBackupOfOtherPast(t *testing.T) {
-	r := start(t, vfs.NewMem(), nil)
-	defer r.stop()
+	r := start(t)
 	fs := vfs.NewMem()
 	last, _ := save(t, r, fs, false)
 	for range 9 {
-		write := put("k", "v")
+		write := nodetest.Put("k", "v")
 		reply, err := r.Propose(context.Background(), write)
 		check(t, errors.Join(err, reply.Err))
 	}
 	for _, c := range []struct {
-		since BackupPoint
+		since Point
 		want  string
 	}{
-		{BackupPoint{last.BackupID, last.Revision}, ""},
-		{BackupPoint{last.BackupID + 99, last.Revision}, backupOfOther},
-		{BackupPoint{last.BackupID, 1000}, backupOfOther},
-		{BackupPoint{last.BackupID, -1}, backupOfOther},
+		{Point{last.BackupID, last.Revision}, ""},
+		{Point{last.BackupID + 99, last.Revision}, backupOfOther},
+		{Point{last.BackupID, 1000}, backupOfOther},
+		{Point{last.BackupID, -1}, backupOfOther},
 	} {
-		b, err := r.Backup(context.Background(), &c.since, true)
+		b, err := Open(context.Background(), r, &c.since, true)
 		check(t, err)
 		if b.Reason != c.want || (b.Since == 0) != (c.want != "") {
 			t.Errorf("after %v: since %d, %q", c.since, b.Since, b.Reason)
