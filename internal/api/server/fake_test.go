@@ -74,10 +74,10 @@ func newFakeNode(t testing.TB) *fakeNode {
 func (f *fakeNode) ClusterID() ident.ClusterID    { return fakeCluster }
 func (f *fakeNode) MemberID() ident.MemberID      { return fakeMember }
 func (f *fakeNode) Following() *machine.Following { return f.machine.Following() }
-func (f *fakeNode) AwaitFollowing(ctx context.Context, met func(*machine.Following) bool) (*machine.Following, error) {
-	for ; !met(f.Following()) && ctx.Err() == nil; runtime.Gosched() {
+func (f *fakeNode) AwaitState(ctx context.Context, met func() bool) error {
+	for ; !met() && ctx.Err() == nil; runtime.Gosched() {
 	}
-	return f.Following(), ctx.Err()
+	return ctx.Err()
 }
 func (f *fakeNode) Sizes() mvcc.Sizes                  { return mvcc.Sizes{Disk: 4096, InUse: 1024, Live: 512} }
 func (f *fakeNode) Watch() *watch.Hub                  { return f.hub }

@@ -90,7 +90,11 @@ const holdTimeout = 7 * time.Second
 func awaitHold(ctx context.Context, n Node) bool {
 	ctx, cancel := context.WithTimeout(ctx, holdTimeout)
 	defer cancel()
-	now, err := n.AwaitFollowing(ctx, func(f *machine.Following) bool { return !f.Held() })
+	var now *machine.Following
+	err := n.AwaitState(ctx, func() bool {
+		now = n.Following()
+		return !now.Held()
+	})
 	return err == nil && len(now.Fences) == 0
 }
 

@@ -76,8 +76,8 @@ type Node interface {
 	Alarms() []machine.Alarm
 	// Following returns the migration state: source, fences and cut-over.
 	Following() *machine.Following
-	// AwaitFollowing returns it as soon as it meets a condition, or an error when ctx ends.
-	AwaitFollowing(ctx context.Context, met func(*machine.Following) bool) (*machine.Following, error)
+	// AwaitState returns as soon as a condition about Alarms or Following is met, or an error when ctx ends.
+	AwaitState(ctx context.Context, met func() bool) error
 	// Downgrading reports whether a downgrade of the cluster by one minor version is in progress.
 	Downgrading() bool
 	// KV returns the store of keys.

@@ -167,7 +167,7 @@ func (a *applier) run() error {
 	}
 }
 
-// notifyChanges tells the Checker if the set of alarms has changed, and wakes AwaitAlarm and AwaitFollowing.
+// notifyChanges tells the Checker if the set of alarms has changed, and wakes AwaitAlarm and AwaitState.
 func (a *applier) notifyChanges() {
 	if alarms := a.replica.Machine().Alarms(); !sameSlice(alarms, a.alarms) {
 		a.alarms = alarms

@@ -9,10 +9,7 @@ import (
 	"holdfast/internal/state/command"
 )
 
-// Users and tokens, as the server and the tasks of package leadertask need them.
-
-// Auth returns the users, roles and tokens, for readers.
-func (n *Node) Auth() *auth.Store { return n.Replica.Machine().Auth() }
+// Tokens, as the server and the tasks of package leadertask need them.
 
 // shortestTokenTTL returns the shortest time without a use after which this member refuses one of the tokens.
 func (n *Node) shortestTokenTTL() time.Duration {

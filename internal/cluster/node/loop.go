@@ -410,9 +410,6 @@ func (l *loopState) encoder() command.Encoder {
 	return command.Encoder{Callers: l.replica.Machine().ChangelogEnabled()}
 }
 
-// ChangelogEnabled reports whether all members write a changelog record for each change.
-func (n *Node) ChangelogEnabled() bool { return n.Replica.Machine().ChangelogEnabled() }
-
 // elapsed returns the cluster time for an entry that is made at the node's time now. Until a leader's tasks have
 // begun it is the inherited time, which the machine replaces if it has a later one. So the clock never starts ahead of
 // a renewal in such an entry. t is nil on other members.

@@ -167,10 +167,10 @@ type Node struct {
 	monitor   monitor
 	hub       *watch.Hub
 
-	limited  proposal.Reporter
-	purging  *semaphore.Weighted // held during a purge
-	ids      atomic.Uint64       // see NewID
-	archived atomic.Int64        // see KeepVersions
+	limited proposal.Reporter
+	purging *semaphore.Weighted // held during a purge
+	ids     atomic.Uint64       // see NewID
+	kept    atomic.Int64        // see KeepVersions
 
 	life    context.Context // ends with ErrStopped when the node stops or has failed
 	endLife context.CancelCauseFunc

@@ -284,3 +284,7 @@ func (n *Node) ExpiryRoom() (room, floor int64) {
 
 // SetPostponed records for the metrics how many expired leases this member does not end for lack of disk space.
 func (n *Node) SetPostponed(leases int) { n.Space.postponed.Store(int64(leases)) }
+
+// SpareDiskBytes returns how many bytes of the member's disk may be used for optional data. Twice
+// the space that Config.MinFreeBytes keeps free stays for the store, and so does the room for deletions.
+func (n *Node) SpareDiskBytes() int64 { return n.Space.Verdict().Spare }

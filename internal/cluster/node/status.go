@@ -120,3 +120,13 @@ func (n *Node) Sizes() mvcc.Sizes { return n.KV().Sizes() }
 
 // SnapshotsSending returns the number of members to which snapshots are being sent.
 func (n *Node) SnapshotsSending() int { return n.sender.Sending() }
+
+// HasEntry reports whether this member's log has an entry of that term at that index. known is false if
+// the log does not hold the index.
+func (n *Node) HasEntry(at ident.Position) (same, known bool) {
+	term, err := n.Replica.TermAt(at.Index)
+	return term == at.Term, err == nil
+}
+
+// ApplyTime returns how long the applier has been busy since the start.
+func (n *Node) ApplyTime() time.Duration { return time.Duration(n.applier.busy.Load()) }

@@ -32,7 +32,7 @@ func (n *Node) runMaintenance() {
 		if err != nil {
 			return
 		}
-		h.KV.Retain(mvcc.ForArchive, ident.Revision(n.archived.Load()))
+		h.KV.Retain(mvcc.ForArchive, ident.Revision(n.kept.Load()))
 		h.jobs.Run()
 		h.Release()
 	}
@@ -111,4 +111,13 @@ func (n *Node) Purge(ctx context.Context) (maintenance.Purged, error) {
 		Truncatable:       n.truncatable,
 		RemoveOtherStores: n.stores.RemoveAll,
 	})
+}
+
+// KeepVersions keeps sweeps from deleting the versions of keys that a read above a revision needs, also in a store that
+// replaces this one. It is for the one reader that copies all changes. 0 keeps nothing.
+func (n *Node) KeepVersions(copied ident.Revision) {
+	n.kept.Store(int64(copied))
+	h := n.current.Load()
+	h.KV.Retain(mvcc.ForArchive, copied)
+	h.jobs.ResumeSweep()
 }

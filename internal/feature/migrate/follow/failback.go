@@ -148,7 +148,9 @@ func (f *Follower) release(ctx context.Context, q *holdfastpb.FollowReleaseReque
 // that an earlier leader has begun. So a failback that dies cannot block writes for ever.
 func (f *Follower) endHolds(ctx context.Context) {
 	for ; ctx.Err() == nil; throttle.Sleep(ctx, pollInterval/4) {
-		_, err := f.Node.AwaitFollowing(ctx, func(now *machine.Following) bool { return slices.ContainsFunc(now.Fences, command.IsHold) })
+		_, err := awaitFollowing(ctx, f.Node, func(now *machine.Following) bool {
+			return slices.ContainsFunc(now.Fences, command.IsHold)
+		})
 		if _, leading := f.Node.ClusterTime(); !leading || err != nil || !f.holdMu.TryLock() {
 			continue
 		}

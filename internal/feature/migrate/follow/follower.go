@@ -106,7 +106,9 @@ func (f *Follower) Run(ctx context.Context) (err error) {
 			f.releaseLeaderState(following.State, leading)
 			switch {
 			case f.source == nil: // nothing is to be done until the state changes
-				_, _ = f.Node.AwaitFollowing(ctx, func(now *machine.Following) bool { return now.State != following.State })
+				_, _ = awaitFollowing(ctx, f.Node, func(now *machine.Following) bool {
+					return now.State != following.State
+				})
 			case !leading:
 			case following.State == machine.TookOver && !following.Reopened():
 				f.guardSource(ctx, following)
@@ -178,7 +180,7 @@ func (f *Follower) lead(ctx context.Context, following *machine.Following) error
 func (f *Follower) awaitEnd(ctx context.Context, now *machine.Following) error {
 	for _, leading := f.Node.ClusterTime(); leading; _, leading = f.Node.ClusterTime() {
 		soon, stop := context.WithTimeout(ctx, pollInterval)
-		_, err := f.Node.AwaitFollowing(soon, func(after *machine.Following) bool {
+		_, err := awaitFollowing(soon, f.Node, func(after *machine.Following) bool {
 			return after.State != now.State || after.Epoch != now.Epoch || after.Reopened() != now.Reopened()
 		})
 		if stop(); !errors.Is(err, context.DeadlineExceeded) || ctx.Err() != nil {

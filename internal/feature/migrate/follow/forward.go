@@ -55,7 +55,7 @@ func (f *Front) refusedByFailback(ctx context.Context, c *command.Command, reply
 	}
 	ctx, cancel := context.WithTimeout(ctx, source.RequestTimeout)
 	defer cancel()
-	now, err := f.Node.AwaitFollowing(ctx, func(now *machine.Following) bool {
+	now, err := awaitFollowing(ctx, f.Node, func(now *machine.Following) bool {
 		return now.State == machine.Follows || now.State == machine.Broken
 	})
 	return err == nil && now.State == machine.Follows
@@ -107,7 +107,7 @@ func (f *Front) forwardOrPropose(ctx context.Context, c command.Command) (machin
 		if readErr := f.Node.ReadIndex(ctx); readErr != nil {
 			return machine.Reply{}, readErr
 		}
-		now, waitErr := f.Node.AwaitFollowing(ctx, func(now *machine.Following) bool { return now.Open == 0 })
+		now, waitErr := awaitFollowing(ctx, f.Node, func(now *machine.Following) bool { return now.Open == 0 })
 		switch {
 		case waitErr != nil:
 			return machine.Reply{}, waitErr

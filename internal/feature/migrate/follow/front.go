@@ -56,7 +56,7 @@ func (f *Front) awaitSourceOpen(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, source.RequestTimeout)
 	defer cancel()
-	if _, err := f.Node.AwaitFollowing(ctx, func(now *machine.Following) bool { return !now.Opening() }); err != nil {
+	if _, err := awaitFollowing(ctx, f.Node, func(now *machine.Following) bool { return !now.Opening() }); err != nil {
 		return errClosed
 	}
 	return nil

@@ -19,6 +19,26 @@ func (f *Follower) Attach(n *node.Node) {
 // proposer adds the commands and peer calls of a migration to a node.
 type proposer struct{ *node.Node }
 
+// stateReader is a member whose migration state can be awaited.
+type stateReader interface {
+	Following() *machine.Following
+	AwaitState(ctx context.Context, met func() bool) error
+}
+
+// awaitFollowing returns the migration state as soon as it meets a condition. The error is that of ctx, or
+// node.ErrStopped.
+func awaitFollowing(ctx context.Context, n stateReader, met func(*machine.Following) bool) (*machine.Following, error) {
+	var now *machine.Following
+	err := n.AwaitState(ctx, func() bool {
+		now = n.Following()
+		return met(now)
+	})
+	if err != nil {
+		return nil, err
+	}
+	return now, nil
+}
+
 // AskLeader calls a method of the leader's Follower, which may be this member's.
 func (n proposer) AskLeader(ctx context.Context, method string, request []byte) ([]byte, error) {
 	method = node.CallFollow + " " + method

@@ -52,7 +52,9 @@ func TestReplayAcrossLeaders(t *testing.T) {
 		waits := make(chan error, 2)
 		for _, s := range nodetest.Others(all, first) {
 			go func() {
-				f, err := s.AwaitFollowing(context.Background(), func(f *machine.Following) bool { return f.State == machine.TookOver })
+				f, err := awaitFollowing(context.Background(), s, func(f *machine.Following) bool {
+					return f.State == machine.TookOver
+				})
 				if err == nil && f.Final != 1000 {
 					err = fmt.Errorf("the final revision is %d", f.Final)
 				}
@@ -66,7 +68,9 @@ func TestReplayAcrossLeaders(t *testing.T) {
 		nodetest.Check(t, (proposer{second.Node}).Follow(t.Context(), &command.Follow{Op: command.CutOver, Epoch: epoch, Attempt: 1, Revision: 1000}))
 		nodetest.Check(t, errors.Join(<-waits, <-waits))
 		nodetest.Write(t, second, "k", "v")
-		if _, err := second.AwaitFollowing(canceled(t), func(*machine.Following) bool { return false }); !errors.Is(err, context.Canceled) {
+		if _, err := awaitFollowing(canceled(t), second, func(*machine.Following) bool {
+			return false
+		}); !errors.Is(err, context.Canceled) {
 			t.Errorf("a caller that left: %v", err)
 		}
 	})
