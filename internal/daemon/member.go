@@ -328,7 +328,8 @@ func (m *Member) openCore(ctx context.Context, o Options) (err error) {
 	m.node = m.core.Node()
 	m.startRecord()
 	m.startup.setNode(m.node)
-	m.node.Peers.HandleCall(node.CallReport, m.startup.refuseReport)
+	m.node.Peers.ExpectCalls(peerCalls...)
+	m.node.Peers.HandleCall(callReport, m.startup.refuseReport)
 	metric.Collect(m.registry, m.reportMetrics)
 	m.logIgnoredBootstrapFlags()
 	return nil
@@ -445,17 +446,7 @@ func (m *Member) serveClients() error {
 
 		Fail: m.node.Fail,
 	})
-	m.node.Peers.HandleCall(node.CallReport, func(ctx context.Context, _ string, _ []byte) ([]byte, error) { return m.report(ctx) })
-	m.node.Peers.HandleCall(node.CallRecord, m.services.Browse.RecordForPeer)
-	m.node.Peers.HandleCall(node.CallRenew, m.server.Renewer.RenewForPeer)
-	m.node.Peers.HandleCall(node.CallAssure, m.server.Renewer.AssureForPeer)
-	m.node.Peers.HandleCall(node.CallMayRenew, m.server.MayRenewForPeer)
-	m.node.Peers.HandleCall(node.CallBusy, func(ctx context.Context, _ string, _ []byte) ([]byte, error) {
-		return m.services.Browse.ActivityReport(ctx)
-	})
-	m.node.Peers.HandleCall(node.CallRepair, func(ctx context.Context, _ string, _ []byte) ([]byte, error) {
-		return nil, m.repair(ctx, uint64(m.node.MemberID()))
-	})
+	m.handlePeerCalls()
 	metric.Collect(m.registry, func(r metric.Report) { m.reportFacts(r, quota) })
 	metric.Collect(m.registry, m.certs.reportMetrics)
 	if err := m.addHTTPHandlers(); err != nil {

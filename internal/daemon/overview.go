@@ -177,7 +177,7 @@ func (m *Member) fetchReport(ctx context.Context, id ident.MemberID, into *holdf
 	if id == m.node.MemberID() {
 		b, err = m.report(ctx)
 	} else {
-		b, err = m.callPeer(ctx, id, node.CallReport, nil)
+		b, err = m.callPeer(ctx, id, callReport, nil)
 	}
 	if err != nil {
 		return err
@@ -211,7 +211,7 @@ func (m *Member) startCommand(_ context.Context, name string, peerURLs []string)
 // have checked the permission.
 func (m *Member) repair(ctx context.Context, id uint64) error {
 	if to := ident.MemberID(id); to != m.node.MemberID() {
-		_, err := m.transport.Call(ctx, to, node.CallRepair, nil)
+		_, err := m.transport.Call(ctx, to, callRepair, nil)
 		return err
 	}
 	_, err := m.core.Guard().Repair(ctx)

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"holdfast/internal/cluster/node"
 	"holdfast/internal/lib/ident"
 )
 
@@ -129,7 +128,7 @@ func (r *Renewer) assure(holders []holder) bool {
 // askLeader returns the result of assureAsLeader at the leader.
 func (r *Renewer) askLeader(ids []ident.LeaseID) (assured []time.Duration, err error) {
 	if status := r.node.Status(); !status.Leading {
-		err = r.callPeer(status.Leader, node.CallAssure, leaseList{IDs: ids}, &assured)
+		err = r.callPeer(status.Leader, CallAssure, leaseList{IDs: ids}, &assured)
 		return assured, err
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), peerTimeout)
@@ -152,7 +151,7 @@ func (r *Renewer) assureAsLeader(ctx context.Context, ids []ident.LeaseID) ([]ti
 	return assured, nil
 }
 
-// AssureForPeer is the node.CallHandler of node.CallAssure.
+// AssureForPeer is the node.CallHandler of CallAssure.
 func (r *Renewer) AssureForPeer(ctx context.Context, _ string, request []byte) ([]byte, error) {
 	leases, err := decodeLeaseList(request)
 	if err != nil {

@@ -12,7 +12,13 @@ import (
 	"holdfast/internal/state/command"
 )
 
-// leaseList has leases whose renewal was authorised. It is the request of node.CallRenew and node.CallAssure, in JSON.
+// The peer calls of this package.
+const (
+	CallRenew  = "renew"  // renews leases for a member that lags or is unhealthy
+	CallAssure = "assure" // asks the leader for node.Node.AssuredTTLs
+)
+
+// leaseList has leases whose renewal was authorised. It is the request of CallRenew and CallAssure, in JSON.
 type leaseList struct {
 	IDs          []ident.LeaseID
 	AuthRevision uint64

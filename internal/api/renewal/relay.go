@@ -8,7 +8,6 @@ import (
 
 	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/cluster/health"
-	"holdfast/internal/cluster/node"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/machine"
 )
@@ -17,7 +16,7 @@ import (
 // replication. Here a renewal is a command, whose result such a member does not learn. So it relays the command: the
 // other members propose it too, and the first result counts.
 
-// relayResult is the response of node.CallRenew.
+// relayResult is the response of CallRenew.
 type relayResult struct {
 	Revision ident.Revision
 	TTLs     []byte // the body of the machine's reply
@@ -70,14 +69,14 @@ func (b *batch) relayIfDelayed() {
 // relayTo has another member propose the command, and reports whether that gave a result.
 func (b *batch) relayTo(to ident.MemberID) bool {
 	var result relayResult
-	if b.r.callPeer(to, node.CallRenew, b.leases, &result) != nil {
+	if b.r.callPeer(to, CallRenew, b.leases, &result) != nil {
 		return false
 	}
 	b.OnResult(machine.Reply{Revision: result.Revision, Body: result.TTLs}, nil, false)
 	return true
 }
 
-// RenewForPeer is the node.CallHandler of node.CallRenew.
+// RenewForPeer is the node.CallHandler of CallRenew.
 func (r *Renewer) RenewForPeer(ctx context.Context, _ string, request []byte) ([]byte, error) {
 	leases, err := decodeLeaseList(request)
 	if err != nil {

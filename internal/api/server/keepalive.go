@@ -10,7 +10,6 @@ import (
 	"holdfast/internal/api/renewal"
 	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/cluster/health"
-	"holdfast/internal/cluster/node"
 	"holdfast/internal/lib/clientkind"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
@@ -129,7 +128,10 @@ func (k *keepAliveCall) keepTokenAlive(id ident.LeaseID) {
 	go k.s.leaderAllowsRenewal(k.ctx, id) // the leader logs the use; the renewal is already authorised
 }
 
-// mayRenewRequest is the request of node.CallMayRenew, in JSON.
+// CallMayRenew is the peer call that asks the leader whether a token may renew a lease.
+const CallMayRenew = "mayrenew"
+
+// mayRenewRequest is the request of CallMayRenew, in JSON.
 type mayRenewRequest struct {
 	Token command.TokenID // the hash that the log has too, so the token itself stays at this member
 	ID    ident.LeaseID
@@ -149,11 +151,11 @@ func (s *Server) leaderAllowsRenewal(ctx context.Context, id ident.LeaseID) bool
 	ctx, cancel := context.WithTimeout(ctx, mayRenewTimeout)
 	defer cancel()
 	request, _ := json.Marshal(mayRenewRequest{token, id}) // it has only numbers
-	_, err := s.o.CallPeer(ctx, s.node.Status().Leader, node.CallMayRenew, request)
+	_, err := s.o.CallPeer(ctx, s.node.Status().Leader, CallMayRenew, request)
 	return err == nil
 }
 
-// MayRenewForPeer is the node.CallHandler of node.CallMayRenew. Its response is empty, and a denial is an error.
+// MayRenewForPeer is the node.CallHandler of CallMayRenew. Its response is empty, and a denial is an error.
 func (s *Server) MayRenewForPeer(ctx context.Context, _ string, request []byte) ([]byte, error) {
 	var r mayRenewRequest
 	if err := json.Unmarshal(request, &r); err != nil {

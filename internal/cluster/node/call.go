@@ -16,24 +16,20 @@ const CallHash = "hashkv"
 // empty, or the reason why it cannot.
 const CallLead = "lead"
 
-// Peer calls that the layers above the node serve; see HandleCall.
-const (
-	CallReport   = "report"   // asks for a member's status report
-	CallBusy     = "busy"     // asks for a member's recent activity
-	CallRecord   = "record"   // asks for a part of a member's record; a space and "events" or "load" follow
-	CallRenew    = "renew"    // renews leases for a member that lags or is unhealthy
-	CallAssure   = "assure"   // asks the leader for AssuredTTLs
-	CallMayRenew = "mayrenew" // asks the leader whether a token may renew a lease
-	CallTimeline = "timeline" // asks which timeline a member has seen in an archive
-	CallRepair   = "repair"   // makes a member in quarantine fetch its state again
-	CallFollow   = "follow"   // asks the leader about a migration; a space and a method follow the name
-)
-
 // A CallHandler serves a peer call. argument is what follows the call's name and a space, if anything.
 type CallHandler func(ctx context.Context, argument string, request []byte) ([]byte, error)
 
-// HandleCall sets the handler of a peer call. Until then the member refuses that call.
+// HandleCall sets the handler of a peer call. Until then the member refuses that call; see ExpectCalls.
 func (p *Peers) HandleCall(name string, h CallHandler) { p.callHandlers.Store(name, h) }
+
+// ExpectCalls names peer calls that the layers above the node may handle later. Until then they are answered with
+// ErrStarting, so that the member that asks does not take this one for an older release.
+func (p *Peers) ExpectCalls(names ...string) {
+	starting := func(context.Context, string, []byte) ([]byte, error) { return nil, ErrStarting }
+	for _, name := range names {
+		p.callHandlers.LoadOrStore(name, CallHandler(starting))
+	}
+}
 
 // ErrStarting is the answer to a peer call whose handler is not registered yet.
 var ErrStarting = errors.New("this member is still starting")
@@ -46,10 +42,6 @@ func (p *Peers) Call(ctx context.Context, from ident.MemberID, method string, re
 	}
 	if h, ok := p.callHandlers.Load(name); ok {
 		return h.(CallHandler)(ctx, argument, request)
-	}
-	switch name {
-	case CallReport, CallBusy, CallRecord, CallRenew, CallAssure, CallMayRenew, CallTimeline, CallRepair, CallFollow:
-		return nil, ErrStarting
 	}
 	return nil, fmt.Errorf("this member knows no question %q; it runs another version of Holdfast", method)
 }

@@ -3,7 +3,6 @@ package wiring
 import (
 	"context"
 
-	"holdfast/internal/cluster/node"
 	"holdfast/internal/feature/audit/history"
 	"holdfast/internal/feature/recovery/archiver"
 	"holdfast/internal/feature/recovery/objstore"
@@ -48,7 +47,7 @@ func (m *Core) newArchiver(metrics *archiver.Metrics) (*archiver.Archiver, error
 		Logger: m.o.Logger.Named("archive"), Metrics: metrics, Clock: m.o.Clock,
 		Interval: m.o.Sizes.ArchiveInterval, FanIn: m.o.Sizes.ArchiveFanIn,
 	})
-	m.node.Peers.HandleCall(node.CallTimeline, a.FolderForPeer)
+	m.node.Peers.HandleCall(archiver.CallTimeline, a.FolderForPeer)
 	return a, nil
 }
 

@@ -10,12 +10,14 @@ import (
 	"time"
 
 	"holdfast/internal/api/callstats"
-	"holdfast/internal/cluster/node"
 	"holdfast/internal/state/member"
 )
 
+// CallBusy is the peer call that asks for a member's recent activity.
+const CallBusy = "busy"
+
 // ActivityReport returns this member's report as JSON, for another member's fetchActivity (the peer call
-// node.CallBusy).
+// CallBusy).
 func (b *Service) ActivityReport(context.Context) ([]byte, error) {
 	return json.Marshal(b.host.Stats.Report())
 }
@@ -75,7 +77,7 @@ func (b *Service) fetchActivity(ctx context.Context, members []member.Member) []
 			continue
 		}
 		asked.Go(func() {
-			report, err := b.host.CallPeer(ctx, m.ID, node.CallBusy, nil)
+			report, err := b.host.CallPeer(ctx, m.ID, CallBusy, nil)
 			if err == nil {
 				err = json.Unmarshal(report, &all[i].Report)
 			}

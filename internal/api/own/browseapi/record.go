@@ -15,13 +15,15 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"holdfast/internal/api/rpcerror"
-	"holdfast/internal/cluster/node"
 	"holdfast/internal/feature/diagnose/record"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/parallel"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/member"
 )
+
+// CallRecord is the peer call that asks for a part of a member's record. A space and "events" or "load" follow.
+const CallRecord = "record"
 
 const (
 	// recordTimeout is the time limit for another member's part of a response.
@@ -167,7 +169,7 @@ func (b *Service) askRecord(ctx context.Context, m member.Member, part string,
 	case m.ID == b.host.Node.MemberID():
 		encoded, err = b.RecordForPeer(ctx, part, encoded)
 	default:
-		encoded, err = b.host.CallPeer(ctx, m.ID, node.CallRecord+" "+part, encoded)
+		encoded, err = b.host.CallPeer(ctx, m.ID, CallRecord+" "+part, encoded)
 	}
 	if err == nil {
 		err = proto.Unmarshal(encoded, response)
@@ -182,7 +184,7 @@ func (b *Service) askRecord(ctx context.Context, m member.Member, part string,
 	return []*holdfastpb.RecordGap{{Member: record.NameOf(m), Reason: reason, Silent: true}}
 }
 
-// RecordForPeer serves the peer call node.CallRecord. The member that asks applies its client's permissions.
+// RecordForPeer serves the peer call CallRecord. The member that asks applies its client's permissions.
 func (b *Service) RecordForPeer(ctx context.Context, part string, request []byte) ([]byte, error) {
 	switch part {
 	case "events":

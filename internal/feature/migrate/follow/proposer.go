@@ -10,10 +10,13 @@ import (
 	"holdfast/internal/state/machine"
 )
 
+// CallFollow is the peer call that asks the leader about a migration. A space and a method follow the name.
+const CallFollow = "follow"
+
 // Attach sets the member on which f runs, and serves the calls of other members. Call it before Run.
 func (f *Follower) Attach(n *node.Node) {
 	f.Node = proposer{n}
-	n.Peers.HandleCall(node.CallFollow, f.answer)
+	n.Peers.HandleCall(CallFollow, f.answer)
 }
 
 // proposer adds the commands and peer calls of a migration to a node.
@@ -41,7 +44,7 @@ func awaitFollowing(ctx context.Context, n stateReader, met func(*machine.Follow
 
 // AskLeader calls a method of the leader's Follower, which may be this member's.
 func (n proposer) AskLeader(ctx context.Context, method string, request []byte) ([]byte, error) {
-	method = node.CallFollow + " " + method
+	method = CallFollow + " " + method
 	if _, leading := n.ClusterTime(); leading {
 		return n.Peers.Call(ctx, n.MemberID(), method, request)
 	}

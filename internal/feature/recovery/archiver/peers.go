@@ -6,9 +6,11 @@ import (
 	"path"
 	"time"
 
-	"holdfast/internal/cluster/node"
 	"holdfast/internal/cluster/transport"
 )
+
+// CallTimeline is the peer call that asks which timeline a member has seen in an archive.
+const CallTimeline = "timeline"
 
 // A new member has no record of a timeline, so it cannot tell an archive that is not mounted from one that was never
 // written. It asks the other members.
@@ -16,7 +18,7 @@ import (
 // peerTimeout limits the question to one member.
 const peerTimeout = 2 * time.Second
 
-// FolderForPeer is the node.CallHandler of node.CallTimeline. The request is a location. The response is the folder
+// FolderForPeer is the node.CallHandler of CallTimeline. The request is a location. The response is the folder
 // that this member has last seen there, or empty.
 func (a *Archiver) FolderForPeer(_ context.Context, _ string, location []byte) ([]byte, error) {
 	if path.Clean(string(location)) != path.Clean(a.Location) {
@@ -38,7 +40,7 @@ func (a *Archiver) folderOfPeers(ctx context.Context) (string, error) {
 		var err error
 		if m.ID != a.Node.MemberID() {
 			ctx, cancel := context.WithTimeout(ctx, peerTimeout)
-			folder, err = a.CallPeer(ctx, m.ID, node.CallTimeline, []byte(a.Location))
+			folder, err = a.CallPeer(ctx, m.ID, CallTimeline, []byte(a.Location))
 			cancel()
 		}
 		_, refused := errors.AsType[*transport.RemoteError](err) // by an older release, or a member without an archive
