@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -17,6 +18,7 @@ import (
 	"holdfast/internal/daemon/wiring"
 	"holdfast/internal/feature/recovery/takeover"
 	"holdfast/internal/holdfastpb"
+	"holdfast/internal/storage/datadir"
 	"holdfast/internal/testkit/membertest"
 	"holdfast/internal/testkit/servertest"
 )
@@ -63,6 +65,31 @@ func testObserversJoinAndServe(t *testing.T) {
 	if _, err := client.MemberAddAsLearner(servertest.Within(t), []string{"https://127.0.0.1:9"}); err != nil {
 		t.Errorf("a learner beside two observers: %v", err)
 	}
+}
+
+// A new cluster admits no observer before it has seen all its founders. The observer says which one is missing.
+func TestObserverWaitsForFounder(t *testing.T) { membertest.Virtual(t, testObserverWaitsForFounder) }
+
+func testObserverWaitsForFounder(t *testing.T) {
+	c := newSites(t, 3, 1)
+	early, late, observer := c.main[:2], c.main[2], c.second[0]
+	// The late founder has pledged. It answers the others, but reaches none of them.
+	urls := []string{"https://" + late.PeerAddress}
+	for _, m := range early {
+		urls = append(urls, "https://"+m.PeerAddress)
+		c.Net.Refuse(late.Host, m.Host)
+	}
+	dir, err := datadir.Open(late.FS, late.Config.DataDir, datadir.Options{})
+	c.must(err)
+	c.must(errors.Join(dir.SetPledge(slices.Sorted(slices.Values(urls))), dir.Close()))
+	c.launch(late)
+	c.Start(early...)
+	c.greet(early[0])
+	c.launch(observer)
+	c.waits(observer, "a new cluster gets when all members are connected; start member")
+	c.Net.HealAll()
+	c.serve(late, observer)
+	c.roles(c.main, c.second)
 }
 
 func TestCutOffObserverHasNoLeader(t *testing.T) {

@@ -12,6 +12,7 @@ import (
 	"go.uber.org/zap"
 	"golang.org/x/sync/semaphore"
 
+	"holdfast/internal/cluster/leadertask"
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/cluster/survey"
 	"holdfast/internal/lib/clock"
@@ -37,6 +38,7 @@ type Keeper struct {
 	list        List
 	self        string // this member's peer URL in the list
 	removeAfter time.Duration
+	versions    *leadertask.Versions
 	log         *zap.Logger
 
 	changing *semaphore.Weighted // held while a change is decided and made
@@ -58,8 +60,11 @@ type admitted struct {
 
 // NewKeeper returns the Keeper of the member that is listed as self. It removes members that have been unlisted and
 // silent for removeAfter.
-func NewKeeper(n *node.Node, list List, self string, removeAfter time.Duration, log *zap.Logger) *Keeper {
-	return &Keeper{node: n, list: list, self: self, removeAfter: removeAfter, log: log, changing: semaphore.NewWeighted(1), admitted: map[string]admitted{}}
+func NewKeeper(
+	n *node.Node, versions *leadertask.Versions, list List, self string, removeAfter time.Duration, log *zap.Logger,
+) *Keeper {
+	return &Keeper{node: n, versions: versions, list: list, self: self, removeAfter: removeAfter, log: log,
+		changing: semaphore.NewWeighted(1), admitted: map[string]admitted{}}
 }
 
 // Lists reports whether the list has a member.
@@ -213,9 +218,10 @@ func (k *Keeper) Admit(ctx context.Context, request survey.Request) (survey.Admi
 		return survey.Admission{}, err
 	case failed >= promptAdmissions && now-last.at < readmitAfter:
 		return survey.Admission{}, errors.New("a member with this peer URL was admitted less than a minute ago, and has not become a voter")
-	case change.UsesRoles() && n.Applied().MachineVersion < machine.RolesVersion:
-		old := node.NeedsVersion(machine.RolesVersion, n.Applied().MachineVersion)
-		return survey.Admission{}, fmt.Errorf("it is listed as an observer: %w", old)
+	case change.UsesRoles():
+		if err := k.versions.Lacks(machine.RolesVersion); err != nil {
+			return survey.Admission{}, fmt.Errorf("it is listed as an observer: %w", err)
+		}
 	}
 	// The change may be made even if it seems to fail.
 	k.admitted[request.URL] = admitted{id, request.Attempt, now, failed + 1}

@@ -326,7 +326,8 @@ func (m *Core) open() error {
 	m.versions = leadertask.NewVersions(leadertask.VersionsConfig{Node: m.node, Logger: m.Tasks().Logger,
 		Latest: m.o.LatestVersion, NewCluster: newCluster, Begun: dir.EndNewCluster})
 	if m.o.Peers != nil {
-		m.keeper = peerlist.NewKeeper(m.node, m.o.Peers, m.o.ListedURL, c.PeersRemoveAfter, m.o.Logger.Named("peers"))
+		m.keeper = peerlist.NewKeeper(m.node, m.versions, m.o.Peers, m.o.ListedURL, c.PeersRemoveAfter,
+			m.o.Logger.Named("peers"))
 	}
 	m.debt.setSource(m.node.Debt)
 	archived := archiver.NewMetrics(m.o.Registerer)
