@@ -11,7 +11,7 @@
 //	Q3  A further answer never takes a quorum away.
 //
 // Use: the survey, "holdfast recover", "holdfast member roles" and the doctor make a View of each answer, and call
-// Judge. The package has no I/O and no clock.
+// Judge. "holdfast member replace" asks Voters.Spare. The package has no I/O and no clock.
 package quorum
 
 import (

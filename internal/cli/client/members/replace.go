@@ -21,7 +21,9 @@ import (
 	"holdfast/internal/cli/cmdline"
 	"holdfast/internal/cli/connect"
 	"holdfast/internal/cli/output"
+	"holdfast/internal/cluster/quorum"
 	"holdfast/internal/holdfastpb"
+	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/shell"
 	"holdfast/internal/lib/throttle"
 )
@@ -209,7 +211,7 @@ func (r *replacement) refuseObserver(ctx context.Context, client *clientv3.Clien
 	return err
 }
 
-// validate fails if neither member exists, the new name or peer URLs are taken, or a majority needs the old member.
+// validate fails if neither member exists, the new name or peer URLs are taken, or too many other voters are down.
 func (r *replacement) validate(ctx context.Context, s membership) error {
 	if s.old == nil && s.new == nil {
 		return cmdline.WithExitCode(cmdline.ExitFailed, fmt.Errorf("the cluster has no member with the id or the name %q, and none with the peer URLs %s; its members are: %s",
@@ -235,40 +237,36 @@ func (r *replacement) validate(ctx context.Context, s membership) error {
 	if s.old == nil || s.old.IsLearner {
 		return nil
 	}
-	return r.checkQuorum(ctx, s)
+	return s.checkQuorum(func(m *etcdserverpb.Member) bool { return r.isAlive(ctx, m) })
 }
 
-// checkQuorum returns an error if the remaining members that answer are not a majority. The
-// cluster would then depend on the old member.
-func (r *replacement) checkQuorum(ctx context.Context, s membership) error {
-	voters, alive := 0, 0
+// checkQuorum returns an error if the cluster depends on the old member because other voters are down. The operator
+// has then probably named the wrong member. One or two voters always depend on each of them, and may replace it.
+func (s membership) checkQuorum(isAlive func(*etcdserverpb.Member) bool) error {
+	var voters quorum.Voters
 	var silent []string
+	up := map[ident.MemberID]bool{}
 	for _, m := range s.members {
 		if m.IsLearner {
 			continue
 		}
-		voters++
-		if m == s.old || m == s.new {
-			continue
-		}
-		if r.isAlive(ctx, m) {
-			alive++
-		} else {
+		id := ident.MemberID(m.ID)
+		voters.Incoming = append(voters.Incoming, id)
+		switch {
+		case m == s.old:
+		case m == s.new, isAlive(m): // the new member had caught up when it was promoted
+			up[id] = true
+		default:
 			silent = append(silent, fmt.Sprintf("%s (%x)", shell.Text(cmp.Or(m.Name, "unnamed")), m.ID))
 		}
 	}
-	if s.new != nil && !s.new.IsLearner {
-		alive++ // it is a voter, and had caught up when it was promoted
+	if len(silent) == 0 || voters.Spare(func(id ident.MemberID) bool { return up[id] }) >= 0 {
+		return nil
 	}
-	if need := voters/2 + 1; alive < need && voters > 1 {
-		return cmdline.WithExitCode(cmdline.ExitFailed, fmt.Errorf("of the %d voting members, %d must be up apart from the one to replace, but only %d are (no answer from %s at "+
-			"their client URLs): bring one of them back first", voters, need, alive, strings.Join(silent, ", ")))
-	}
-	// The only member of a cluster must be alive until it is replaced, because there is no other majority.
-	if voters == 1 && s.new != nil && !r.isAlive(ctx, s.old) {
-		return cmdline.WithExitCode(cmdline.ExitFailed, fmt.Errorf("the cluster has one member, %s, and it does not answer", r.old))
-	}
-	return nil
+	count := len(voters.Incoming)
+	return cmdline.WithExitCode(cmdline.ExitFailed, fmt.Errorf("of the %d voting members, %d must be up apart from "+
+		"the one to replace, but only %d are (no answer from %s at their client URLs): bring one of them back first",
+		count, quorum.Needed(count), len(up), strings.Join(silent, ", ")))
 }
 
 // isAlive reports whether a member answers at a client URL and knows a leader.
