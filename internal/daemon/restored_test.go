@@ -23,19 +23,25 @@ type restorable struct {
 }
 
 func newRestorable(t *testing.T) (c *restorable, a, b, third *membertest.Member) {
-	c = &restorable{listedCluster: newListed(t, 3, 3)}
-	a, b, third = c.Members[0], c.Members[1], c.Members[2]
-	c.Start(c.Members...)
+	listed := newListed(t, 3, 3)
+	a, b, third = listed.Members[0], listed.Members[1], listed.Members[2]
+	return startRestorable(listed, listed.Members), a, b, third
+}
+
+// startRestorable starts the founders of a cluster, and takes the snapshot.
+func startRestorable(listed *listedCluster, founders []*membertest.Member) *restorable {
+	c, a := &restorable{listedCluster: listed}, founders[0]
+	c.Start(founders...)
 	c.greet(a)
-	c.voters(c.Members...)
+	c.voters(founders...)
 	c.options = c.restoreOptions(a, a)
 	c.options.Token, c.options.Members = a.Config.InitialClusterToken, nil
-	for _, m := range c.Members {
+	for _, m := range founders {
 		urls := []url.URL{{Scheme: "https", Host: m.PeerAddress}}
 		c.options.Members = append(c.options.Members, config.InitialMember{Name: m.Name, PeerURLs: urls})
 	}
 	time.Sleep(2 * time.Second) // until all have met
-	return c, a, b, third
+	return c
 }
 
 func (c *restorable) restore(members ...*membertest.Member) {
@@ -89,6 +95,34 @@ func TestStaleMemberBesideRestoredMajority(t *testing.T) {
 	})
 }
 
+// A stale observer has met only one of the first ids, so nothing tells it that the other two restored members have
+// another history. They must not count as its quorum, or it would stop the member that it knows (survey.V5).
+func TestRestoredMembersAreNoQuorumOfStaleObserver(t *testing.T) {
+	membertest.Virtual(t, func(t *testing.T) {
+		sites := newSites(t, 3, 1)
+		c, known, stale := startRestorable(sites.listedCluster, sites.main), sites.main[0], sites.second[0]
+		strangers := sites.main[1:]
+		for _, m := range strangers {
+			c.wipe(m)
+			c.Start(m)
+			c.voters(sites.main...)
+		}
+		c.Start(stale)
+		sites.roles(sites.main, sites.second)
+		c.end(stale)
+		c.restore(sites.main...)
+		c.Start(strangers...)
+		// A member that has had a quorum ignores all claims. This one hears the observer before it gets an entry.
+		for _, m := range strangers {
+			c.Net.Delay(m.Host, known.Host, 400*time.Millisecond)
+		}
+		c.launch(stale, known)
+		c.serve(stale, known)
+		c.Net.HealAll()
+		c.outlast(stale)
+	})
+}
+
 // With etcd's flags, empty members get the ids of a restored one's peers. Whoever starts first, the restored keys stay.
 func TestEmptyMembersBesideRestored(t *testing.T) {
 	membertest.Virtual(t, func(t *testing.T) {
@@ -131,6 +165,7 @@ func TestRestoreAndOldMembers(t *testing.T) {
 		"the stale member was forced":     restoredBesideForced,
 		"restored by an earlier release":  restoredWithoutMark,
 		"a cluster of one restored twice": singleRestoredTwice,
+		"one whose id was removed":        restoredWithRemovedID,
 	} {
 		if leftOut(name, "one beside a live majority") {
 			continue
@@ -162,6 +197,17 @@ func restoredAfterRemoval(c *restorable, a, b, stale *membertest.Member) {
 	c.outlast(stale)
 	c.wipe(stale)
 	c.Start(stale)
+	c.voters(c.Members...)
+}
+
+// The cluster has replaced a's first id. A restore gives a that id again, and a new start could not change that.
+func restoredWithRemovedID(c *restorable, a, b, _ *membertest.Member) {
+	c.wipe(a)
+	c.Start(a)
+	c.voters(c.Members...)
+	oneRestoredBesideMajority(c, a, b, nil)
+	c.wipe(a)
+	c.Start(a)
 	c.voters(c.Members...)
 }
 
