@@ -131,15 +131,17 @@ func (p Party) answer(h hello) (w helloReply, refusal error) {
 
 // conclude returns why a connection to url cannot be used, given the answer w to the first form of h, or nil.
 func (p Party) conclude(h hello, w helloReply, url string) error {
-	own := p.Hello.history(p.Identity, h.to, h.known)
+	own := p.Hello.history(p.Identity, w.member, p.Met[w.member])
 	peer := w.versions.history(ident.Identity{Cluster: w.cluster, Member: w.member, Incarnation: w.incarnation}, 0, 0)
 	relation, sameID := ident.Relate(own, peer), w.cluster == h.cluster
-	// The expected member answers, but with another data directory than before.
-	other := sameID && w.member == h.to && own.KnowsAnother(peer)
+	// The member that answers had another data directory before. It need not be the expected one: a restore brings back
+	// an id that the cluster has replaced.
+	changed := sameID && own.KnowsAnother(peer)
+	other := changed && w.member == h.to
 	switch {
 	case sameID && relation == ident.Unknown:
 		return otherHistory(w.member) // whatever it says about this member is about that history
-	case other && (w.status == statusDataLost || w.status == statusRemoved): // neither can tell which is right
+	case changed && (w.status == statusDataLost || w.status == statusRemoved): // neither can tell which is right
 		return otherFounding(w.member, url)
 	case other && w.versions.Restored:
 		// The peer is told of its lost data, because it has to stop if this member has a quorum.

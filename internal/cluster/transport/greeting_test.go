@@ -71,6 +71,20 @@ func TestGreet(t *testing.T) {
 	}
 }
 
+// A restored and forced member has the first id of its URL again, and has removed all others. The member that calls
+// that URL expects a later id, but it has met the first one too, with another directory.
+func TestRemovalByEarlierID(t *testing.T) {
+	caller := Party{Identity: ident.Identity{Cluster: 7, Member: 1, Incarnation: 10},
+		Met: map[ident.MemberID]uint64{2: 20}}
+	callee := Party{Identity: ident.Identity{Cluster: 7, Member: 2}, Removed: []ident.MemberID{1}}
+	for incarnation, want := range map[uint64]string{20: "removed", 21: ""} {
+		callee.Identity.Incarnation = incarnation
+		if got, _ := Greet(caller, callee, 3); got.word() != want {
+			t.Errorf("beside the directory %d the outcome is %q, want %q", incarnation, got.word(), want)
+		}
+	}
+}
+
 // A member tells a stale non-member that it has another cluster, unless it was restored.
 func TestAnswerToStaleNonMember(t *testing.T) {
 	stale := Party{Identity: ident.Identity{Cluster: 7, Member: 2, Incarnation: 20}}
