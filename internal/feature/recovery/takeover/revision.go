@@ -1,7 +1,6 @@
 package takeover
 
 import (
-	"fmt"
 	"time"
 
 	"holdfast/internal/feature/recovery/archive"
@@ -17,7 +16,7 @@ const (
 	// revisionEpoch is 2025-01-01 in Unix time. So revisions stay below 10^14 until 2088. Some JSON clients, such as
 	// those in Lua, print only 14 digits.
 	revisionEpoch = 1_735_689_600
-	// lastYear is the last one in which the clock is plausible. A clock that is far ahead raises the revision for good.
+	// lastYear is the last one in which the clock is plausible.
 	lastYear = 2087
 )
 
@@ -30,9 +29,10 @@ func (f *Facts) revisionByCopies() ident.Revision {
 	return f.Applied.Revision + ident.Revision(archive.BumpAbove(f.Applied.Revision, f.Archived))
 }
 
-// revisionByClock returns the revision for a recovery of a history at some time.
+// revisionByClock returns the revision for a recovery of a history at some time. It is 0 for a clock that cannot be
+// right, because nothing lowers a revision again.
 func revisionByClock(now time.Time, l ident.Lineage) ident.Revision {
-	if now.Unix() < revisionEpoch {
+	if !isPlausible(now) {
 		return 0
 	}
 	byClock := (now.UnixMilli() - revisionEpoch*1000) * (revisionsPerSecond / 1000)
@@ -42,11 +42,8 @@ func revisionByClock(now time.Time, l ident.Lineage) ident.Revision {
 }
 
 // RevisionAtStart returns the revision for the start that begins a planned recovery of the history l. Another survivor
-// may have served since the plan was made. A clock that cannot be right is ignored, because nobody confirms it now.
+// may have served since the plan was made.
 func RevisionAtStart(planned ident.Revision, now time.Time, l ident.Lineage) ident.Revision {
-	if !isPlausible(now) {
-		return planned
-	}
 	return max(planned, revisionByClock(now, l))
 }
 
@@ -56,14 +53,15 @@ func isPlausible(now time.Time) bool {
 
 // warnOfClock returns a sentence if the clock cannot keep this recovery from the revisions of another one, or "".
 func (f *Facts) warnOfClock() string {
+	const risk = "If another survivor was recovered before and is lost, restart all clients that watch: " +
+		"they could miss changes without an error."
 	switch {
 	case !isPlausible(f.Now):
-		return fmt.Sprintf("The clock of this machine shows %s, and the new revision is derived from it. "+
-			"If that is wrong, set the clock and run the command again.", f.Now.UTC().Format(time.DateOnly))
+		return "The clock of this machine cannot be right, so the new revision does not follow from it. " +
+			"Set the clock, and run the command again. " + risk
 	case f.revisionByCopies() > revisionByClock(f.Now, f.Directory.Lineage):
 		return "The revisions of this cluster are ahead of the clock, so every survivor gets the same new revision. " +
-			"If another survivor was recovered before and is lost, restart all clients that watch: " +
-			"they could miss changes without an error."
+			risk
 	}
 	return ""
 }

@@ -7,7 +7,8 @@
 //	K2  There is no plan without Choice.DiscardNewer if another copy has more, or cannot tell whether it has.
 //	    The plan records that loss, and the start cancels the plan if it finds a greater one.
 //	K3  The recovered revision is far above that of the member and that of the archive. With correct clocks it is also
-//	    above those of an earlier recovery of the same history, even if nobody knows of that one.
+//	    above those of an earlier recovery of the same history, even if nobody knows of that one, or else
+//	    Proposal.WrongClock says so.
 //
 // Use: wiring.Stopped.Examine collects the Facts, Decide makes a Proposal of them, and the next start completes its
 // plan. docs/dev/design/0023-sites.md gives the reasons.
@@ -76,7 +77,9 @@ type Proposal struct {
 	Newer []string
 	// NoRoom is a warning if the disk of this member is too full for writes, or else "".
 	NoRoom string
-	// WrongClock is a warning if the clock of this member cannot be right, or else "".
+	// Now is the time from which the new revision follows. Only the operator can tell whether it is right.
+	Now time.Time
+	// WrongClock is a warning if the new revision does not follow from the clock, or else "".
 	WrongClock string
 	// HasArchive says that the settings have an archive to compare.
 	HasArchive bool
@@ -142,7 +145,7 @@ func Decide(f Facts, c Choice) (p Proposal, err error) {
 		p.NewURL = f.Settings.URLs[0]
 	}
 	p.Plan.Last, p.Plan.From = f.Last, f.Applied.Revision
-	p.Plan.To, p.WrongClock = f.newRevision(), f.warnOfClock()
+	p.Plan.To, p.Now, p.WrongClock = f.newRevision(), f.Now, f.warnOfClock()
 	p.RaisesVersion = f.Applied.MachineVersion < machine.RolesVersion
 	p.HasArchive = f.Archive != ""
 	if f.FreeBytes < f.ReserveBytes {

@@ -158,14 +158,24 @@ func TestRevisionFollowsClock(t *testing.T) {
 	}
 }
 
-// A clock never lowers the revision, and an implausible one is reported.
+// A clock never lowers the revision. One that cannot be right does not raise it either, and is reported.
 func TestWrongClock(t *testing.T) {
-	for year, warns := range map[int]bool{1970: true, 2024: true, 2027: false, lastYear + 1: true} {
+	for _, c := range []struct {
+		year     int
+		revision ident.Revision
+		warning  string
+	}{
+		{1970, 20, "cannot be right"},
+		{2024, 20, "cannot be right"},
+		{lastYear + 1, 20, "cannot be right"},
+		{9999, 20, "cannot be right"},
+		{2027, 1 << 60, "ahead of the clock"},
+	} {
 		f := survivor()
-		f.Now, f.Applied.Revision = time.Date(year, 6, 1, 0, 0, 0, 0, time.UTC), 1<<60
+		f.Now, f.Applied.Revision = time.Date(c.year, 6, 1, 0, 0, 0, 0, time.UTC), c.revision
 		p, err := Decide(f, Choice{})
-		if err != nil || p.Plan.To != 1<<60+1_000_000_000 || strings.Contains(p.WrongClock, "shows") != warns {
-			t.Errorf("in %d the plan is %+v, with the warning %q: %v", year, p.Plan, p.WrongClock, err)
+		if err != nil || p.Plan.To != c.revision+1_000_000_000 || !strings.Contains(p.WrongClock, c.warning) {
+			t.Errorf("in %d the plan is %+v, with the warning %q: %v", c.year, p.Plan, p.WrongClock, err)
 		}
 	}
 }
