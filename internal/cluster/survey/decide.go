@@ -48,7 +48,9 @@ func say(action Action, format string, args ...any) Verdict {
 // Decide returns what a starting member does: serve, found a cluster, join one, wait or refuse. It decides from the
 // member's data directory, its settings, and the answers of the other peer URLs. It is a pure function.
 func Decide(d Directory, s Settings, answers []Answer) (v Verdict) {
-	if by, replaced := replacedIn(d.Identity, answers); replaced {
+	own, dropped := d.Identity, isDropped(d.Identity, d.withoutReplaced(answers))
+	own.NoData = dropped // only then does a newcomer yield to a recovery without proof; see Status.ReplacedIn
+	if by, replaced := replacedIn(own, answers); replaced {
 		d.ReplacedBy = by
 	}
 	if obstacle := d.interruptedObstacle(s, answers); obstacle != "" {
@@ -61,7 +63,7 @@ func Decide(d Directory, s Settings, answers []Answer) (v Verdict) {
 	answers = d.withoutReplaced(answers)
 	withData := s.withData(answers)
 	sameCluster := filter(withData, func(a Answer) bool { return !a.Etcd && together(d.Identity, a.Identity) })
-	removed := d.Removed || isDropped(d.Identity, answers) || slices.ContainsFunc(sameCluster, func(a Answer) bool {
+	removed := d.Removed || dropped || slices.ContainsFunc(sameCluster, func(a Answer) bool {
 		return slices.Contains(a.Removed, d.Member) && !d.disregards(a, withData)
 	})
 	switch obstacle := d.planObstacle(s, answers); {

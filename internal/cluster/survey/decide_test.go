@@ -188,6 +188,7 @@ func judge(d Directory, s Settings, around string, v Verdict) string {
 func TestFoundingInEveryState(t *testing.T) {
 	longer := []string{"a", "b", "c", "d"}
 	other, _ := genesis("t", longer, "a")
+	expected := []Member{{ID: idOf("a")}}
 	kinds := map[string]Answer{
 		"silent":        {Err: errors.New("timeout")},
 		"empty":         {Status: Status{Planned: ours}},
@@ -195,8 +196,10 @@ func TestFoundingInEveryState(t *testing.T) {
 		"pledged other": {Status: Status{Planned: ours, Pledged: other}},
 		"other list":    {Status: Status{Planned: other, Pledged: ours}},
 		"alias":         {Status: Status{URL: "a", Planned: ours, Pledged: ours}},
-		"follows":       {Status: Status{Identity: Identity{Cluster: ours}}},
-		"leads":         {Status: Status{Identity: Identity{Cluster: ours}, Leads: 2}},
+		"follows":       {Status: Status{Identity: Identity{Cluster: ours}, Members: expected}},
+		"leads":         {Status: Status{Identity: Identity{Cluster: ours}, Members: expected, Leads: 2}},
+		"waits":         {Status: Status{Identity: Identity{Cluster: ours}}},
+		"restored":      {Status: Status{Identity: Identity{Cluster: ours}, Members: expected, Restored: true}},
 		"knows a":       {Status: Status{Identity: Identity{Cluster: ours}, Members: []Member{{ID: idOf("a"), HasRun: true}}}},
 		"removed a":     {Status: Status{Identity: Identity{Cluster: ours}, Leads: 3, Removed: []ID{idOf("a")}}},
 		"foreign":       {Status: Status{Identity: Identity{Cluster: 7}, Leads: 9}},
@@ -215,12 +218,13 @@ func TestFoundingInEveryState(t *testing.T) {
 				both := func(of ...string) bool { return slices.Contains(of, b) && slices.Contains(of, c) }
 				either := func(of ...string) bool { return slices.Contains(of, b) || slices.Contains(of, c) }
 				pledged, want := slices.Equal(own, urls), Wait
+				contradicted := either("knows a", "removed a", "restored", "foreign")
 				switch {
-				case pledged && (both("pledged") || either("follows", "leads") && !either("knows a", "removed a", "foreign")):
+				case pledged && (both("pledged") || either("follows", "leads") && !contradicted):
 					want = Found
 				case !pledged && both("empty", "pledged", "pledged other"):
 					want = Pledge
-				case either("foreign") && either("follows", "leads", "knows a", "removed a"):
+				case either("foreign") && either("follows", "leads", "waits", "restored", "knows a", "removed a"):
 				case either("leads", "removed a", "foreign"):
 					want = Join
 				}
@@ -300,6 +304,17 @@ func TestDroppedNewcomer(t *testing.T) {
 		}
 		if v := Decide(with(newcomer, func(d *Directory) { d.NoData = false }), s, c.answers); v.Action != Serve {
 			t.Errorf("with data beside %s: %+v", name, v)
+		}
+	}
+}
+
+// Newcomers without data do not keep each other from joining the only cluster that has any.
+func TestNewcomersAreNoCluster(t *testing.T) {
+	s := Settings{URLs: urls[:1], Peers: []string{"b", "c", "d"}, Listed: true}
+	for noData, want := range map[bool]Action{true: Join, false: Wait} {
+		waiting := Answer{From: "d", Status: Status{Identity: Identity{Cluster: 7, NoData: noData}}}
+		if v := Decide(Directory{}, s, append(running(true, nil), waiting)); v.Action != want {
+			t.Errorf("beside a waiting member of another cluster (without data: %v): %+v", noData, v)
 		}
 	}
 }

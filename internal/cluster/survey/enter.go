@@ -26,12 +26,16 @@ func enter(d Directory, s Settings, answers, withData []Answer) Verdict {
 	missing := filter(silent, func(a Answer) bool {
 		return isFounder(a) || errors.Is(a.Err, errReplaced) || slices.Contains(d.Witnesses, a.From)
 	})
+	expects := func(a Answer) bool { return a.member(id) != nil }
+	contradicts := func(a Answer) bool {
+		return a.Cluster != pledged || a.Restored || a.member(id).hasRun() || slices.Contains(a.Removed, id)
+	}
 	const noCluster = "all listed members are empty, but no new cluster is created: "
 	switch {
-	case len(withData) > 0 && !slices.ContainsFunc(withData, func(a Answer) bool {
-		return a.Cluster != pledged || a.member(id).hasRun() || slices.Contains(a.Removed, id)
-	}):
-		return Verdict{Action: Found} // another founder has seen all pledges
+	case slices.ContainsFunc(withData, expects) && !slices.ContainsFunc(withData, contradicts):
+		// Another founder has seen all pledges. The cluster id alone would not show that: a member that waits, or has
+		// no data yet, may have it from an earlier cluster.
+		return Verdict{Action: Found}
 	case len(withData) > 0:
 		return findLeader(s, withData, silent)
 	case len(missing) > 0:
@@ -75,12 +79,14 @@ func (d *Directory) observersWithData(s Settings, v Verdict, withData []Answer) 
 func findLeader(s Settings, withData, silent []Answer) Verdict {
 	var leader Answer
 	severalClusters := false
-	for _, a := range withData {
-		sameCluster := filter(withData, func(b Answer) bool { return !apart(a.Identity, b.Identity) })
-		severalClusters = severalClusters || len(sameCluster) < len(withData)
+	// A newcomer without data stands for no cluster. Two that their cluster has dropped would wait for each other.
+	holders := filter(withData, func(a Answer) bool { return !a.NoData })
+	for _, a := range holders {
+		sameCluster := filter(holders, func(b Answer) bool { return !apart(a.Identity, b.Identity) })
+		severalClusters = severalClusters || len(sameCluster) < len(holders)
 		// A member that waits after a recovery would count for each of two independent ones, and belongs to neither.
 		counted := filter(from(sameCluster, s.Peers), func(b Answer) bool { return b.Member != 0 || b.Last() == 0 })
-		prevails := len(sameCluster) == len(withData) || len(counted) >= quorum.Needed(len(s.Peers)+1)
+		prevails := len(sameCluster) == len(holders) || len(counted) >= quorum.Needed(len(s.Peers)+1)
 		if a.Leads > leader.Leads && prevails {
 			leader = a
 		}
@@ -90,7 +96,8 @@ func findLeader(s Settings, withData, silent []Answer) Verdict {
 	case leader.Leads != 0:
 		return Verdict{Action: Join, Leader: leader.From}
 	case severalClusters:
-		return say(Wait, "the listed members have the data of different clusters: %s; stop those that do not belong, and move their data away", describe(withData))
+		return say(Wait, "the listed members have the data of different clusters: %s; stop those that do not belong, "+
+			"and move their data away", describe(holders))
 	case withData[0].Etcd:
 		return say(Wait, "%s is a member of an etcd cluster: %s", withData[0].From, adviceEtcd)
 	case QuorumAmong(withData).Majority:

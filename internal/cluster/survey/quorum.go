@@ -96,6 +96,20 @@ func describeQuorum(answers []Answer) string {
 	return ""
 }
 
+// makesQuorumWith reports whether the stopped member of this directory and those that answer could elect a leader. Its
+// log and its configuration count like theirs: it gives no vote to an older log, and may be the only one to win.
+func (d *Directory) makesQuorumWith(survivors []Answer) bool {
+	views := []quorum.View{{Member: ident.MemberID(d.Member), Voters: d.Voters, Log: d.Log}}
+	if quorum.Judge(views).Majority {
+		// It needs none of the others. "holdfast recover" has its own refusal for the only voter.
+		views[0].Voters = quorum.Voters{}
+	}
+	for _, a := range survivors {
+		views = append(views, a.View())
+	}
+	return quorum.Judge(views).Majority
+}
+
 // servesWithout reports whether the answers prove that a cluster works without the member that has asked. A leader that
 // a member has heard is proof only if it has outlived the beginning of this start.
 func (d *Directory) servesWithout(answers []Answer) bool {

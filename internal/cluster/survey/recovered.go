@@ -54,7 +54,7 @@ func (d *Directory) withoutReplaced(answers []Answer) []Answer {
 	own := d.Identity
 	own.Lineage = d.newest()
 	for i, a := range answers {
-		_, replaced := a.ReplacedIn(answers)
+		_, replaced := replacedIn(a.Identity, answers)
 		if a.Err == nil && (replaced || ident.Relate(own, a.Identity) == ident.Replaces) {
 			current[i] = Answer{From: a.From, Err: errReplaced}
 		}
@@ -83,8 +83,6 @@ func (d *Directory) RecoveryObstacle(s Settings, answers []Answer) string {
 	forcing := filter(sameID, func(a Answer) bool { return a.Forces })
 	survivors := d.Survivors(sameID)
 	originals := filter(survivors, func(a Answer) bool { return a.Member == d.Member })
-	// This member would vote too if it ran. The others know best who the voters are, because they run.
-	withThis := append(slices.Clip(survivors), Answer{Status: Status{Identity: d.Identity}})
 	switch {
 	case len(recovered) > 0:
 		return fmt.Sprintf("the cluster has been recovered already, as %s shows (%s)", describe(recovered), UndoRejoin)
@@ -96,7 +94,7 @@ func (d *Directory) RecoveryObstacle(s Settings, answers []Answer) string {
 		return fmt.Sprintf("%s is starting with a recovery or --force-new-cluster too", describe(forcing))
 	case len(originals) > 0:
 		return fmt.Sprintf("this directory is a copy, and its member runs at %s", describe(originals))
-	case QuorumAmong(withThis).Majority && !QuorumAmong(survivors).Majority:
+	case d.makesQuorumWith(survivors) && !QuorumAmong(survivors).Majority:
 		return fmt.Sprintf("this member makes a quorum with those that answer (%s)", describe(survivors))
 	}
 	return describeQuorum(survivors)

@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"holdfast/internal/cluster/quorum"
 	"holdfast/internal/lib/ident"
 )
 
@@ -63,5 +64,44 @@ func TestRemovalByStranger(t *testing.T) {
 	stranger.Members, stranger.Leads = []Member{{ID: 9, Name: "o"}}, 3
 	if v := Decide(stored(1, "a"), s, []Answer{stranger}); v.Action != Join {
 		t.Errorf("beside a stranger with a quorum: %+v", v)
+	}
+}
+
+// A newcomer without data stays with the leader that has admitted it, also beside a member of some recovery.
+func TestNewcomerBesideLeftoverOfRecovery(t *testing.T) {
+	s := Settings{URLs: urls[:1], Peers: []string{"b", "c", "o"}, Listed: true}
+	newcomer := Directory{Identity: Identity{Cluster: ours, Member: 9, Incarnation: 10, NoData: true}}
+	recovered := Answer{From: "o", Status: Status{Leads: 5,
+		Identity: Identity{Cluster: ours, Member: 8, Lineage: ident.Lineage{}.Then(1, []uint64{77})}}}
+	if _, replaced := (&Status{Identity: newcomer.Identity}).ReplacedIn([]Answer{recovered}); replaced {
+		t.Error("the running newcomer stops")
+	}
+	hasIt := running(true, func(a *Answer) { a.Members = append(a.Members, Member{ID: 9, IsLearner: true}) })
+	if v := Decide(newcomer, s, append(hasIt, recovered)); v.Action != Serve || v.ReplacedBy.Last() != 0 {
+		t.Errorf("beside its leader: %+v", v)
+	}
+	if v := Decide(newcomer, s, []Answer{recovered}); v.Action != Join || v.ReplacedBy.Last() != 1 {
+		t.Errorf("without its leader: %+v", v)
+	}
+}
+
+// The stopped member's own log and configuration decide whether it completes a quorum (V7).
+func TestOwnVoteInRecovery(t *testing.T) {
+	a, b, c := idOf("a"), idOf("b"), idOf("c")
+	for name, test := range map[string]struct {
+		own     quorum.Voters
+		peer    *Joint // nil for the voters a, b and c
+		refused bool
+	}{
+		"the same voters":                   {quorum.VotersOf([]ID{a, b, c}, nil), nil, true},
+		"the peer has missed a switch":      {quorum.VotersOf([]ID{9}, []ID{a, b, c, 9}), nil, false},
+		"the peer has missed the last step": {quorum.VotersOf([]ID{a, b}, nil), &Joint{[]ID{a, b}, []ID{c}}, true},
+	} {
+		d := stored(1, "a")
+		d.Recovers, d.Log, d.Voters = true, ident.Position{Index: 8, Term: 2}, test.own
+		behind := running(false, func(a *Answer) { a.LastIndex, a.LastTerm, a.Joint = 7, 2, test.peer })[:1]
+		if got := d.RecoveryObstacle(listed, behind); strings.Contains(got, "makes a quorum") != test.refused {
+			t.Errorf("%s: the obstacle is %q", name, got)
+		}
 	}
 }

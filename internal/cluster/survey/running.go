@@ -83,8 +83,13 @@ func AskRival(ctx context.Context, network Network, own Status, urls []string) (
 }
 
 // ReplacedIn returns the lineage of a running member whose recovery has replaced the history of this one (V6).
+//
+// A newcomer without data needs the same proof as any other member. The recovered member may be left over beside a
+// later cluster, which has admitted the newcomer and would only admit it again. isDropped says when it must leave.
 func (s *Status) ReplacedIn(answers []Answer) (_ ident.Lineage, replaced bool) {
-	return replacedIn(s.Identity, answers)
+	own := s.Identity
+	own.NoData = false
+	return replacedIn(own, answers)
 }
 
 // Established reports whether this member's cluster may hold acknowledged writes, so that it doubts a stranger's claim

@@ -93,7 +93,7 @@ func (s *Starter) Run(ctx context.Context, d Directory) (e Entry, err error) {
 // other.
 func (s *Starter) round(ctx context.Context, d Directory) (Verdict, error) {
 	status, newcomer := Status{Attempt: s.Attempt, Forces: s.Force || d.Recovers}, d.Cluster == 0 || d.Removed
-	status.Cluster, status.Lineage = d.Cluster, d.newest()
+	status.Cluster, status.Lineage, status.NoData = d.Cluster, d.newest(), d.NoData
 	if s.List != nil {
 		status.URL = s.URLs[0]
 		list, err := s.List()

@@ -155,6 +155,10 @@ type Directory struct {
 	Recovers   bool                 // it has the plan of a recovery, which has not begun
 	Plan       datadir.RecoveryPlan // that plan, or one whose recovery has begun
 	ReplacedBy ident.Lineage        // of the recovery that is known to have replaced its history
+	// Log is the end of its log. Voters are those with which it would start, because a change at the end of the log
+	// may not be committed. Both are set only with Recovers.
+	Log    ident.Position
+	Voters quorum.Voters
 
 	Refusal   datadir.Refusal
 	Pledge    []string

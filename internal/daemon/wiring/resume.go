@@ -92,6 +92,12 @@ func (m *Core) resume() (b Bootstrap, err error) {
 	}
 	d.NoData = m.state != nil && len(members) == 0 && m.log.LastIndex() == 0 // files that do not open may have data
 	d.Restored, d.Recovers, d.Plan = m.marks.Restored, m.recoveryWaits(), m.marks.Recovery
+	if d.Recovers { // checkRecoveryPlan has seen to it that the files are open
+		d.Log = m.log.Last()
+		if d.Voters, err = replica.CommittedVoters(m.log, m.state); err != nil {
+			return b, err
+		}
+	}
 	return m.o.Resume(m.dir, d)
 }
 

@@ -65,7 +65,8 @@ func (s *Stopped) Examine(ctx context.Context, network survey.Network) (f takeov
 	} else if err != nil {
 		return f, err
 	}
-	if f.Voters, err = replica.CommittedVoters(m.log, m.state); err != nil {
+	voters, err := replica.CommittedVoters(m.log, m.state)
+	if err != nil {
 		return f, err
 	}
 	end, err := replica.Preview(m.dir.Identity().Member, m.log, m.state)
@@ -76,11 +77,11 @@ func (s *Stopped) Examine(ctx context.Context, network survey.Network) (f takeov
 		return f, err
 	}
 	f.FreeBytes, f.ReserveBytes = m.db.Free(), m.minFree
-	f.Last, f.Applied, f.Following = m.log.Last(), end.Applied(), end.Following().State
+	f.Applied, f.Following = end.Applied(), end.Following().State
 	if f.Directory, err = survey.Read(m.dir, end.Members(), m.hasRun()); err != nil {
 		return f, err
 	}
-	f.Directory.Recovers = true
+	f.Directory.Recovers, f.Directory.Log, f.Directory.Voters = true, m.log.Last(), voters
 	list, err := m.o.Peers()
 	if err != nil {
 		return f, err

@@ -30,11 +30,12 @@ type History struct {
 	Incarnation ID        `json:"incarnation,omitempty"`
 	Met         map[ID]ID `json:"met,omitempty"`
 	Lineage
+	// NoData says that the member was admitted, but has received neither a store nor an entry. Releases up to 0.6.0 do
+	// not tell it.
+	NoData bool `json:"noData,omitempty"`
 
 	// Partial says that the lineage has only its last recovery, as in a hello.
 	Partial bool `json:"-"`
-	// NoData says that the member was admitted, but has received neither a store nor an entry.
-	NoData bool `json:"-"`
 	// Began is the state with which the directory's cluster was bootstrapped. Only a hello tells it.
 	Began FirstState `json:"-"`
 }

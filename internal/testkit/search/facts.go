@@ -138,7 +138,7 @@ func (m *model) directory(h *host) survey.Directory {
 		return d
 	}
 	d.Identity, d.Members, d.ReplacedBy = m.identity(h), h.current(), m.lineages[h.replacedBy]
-	d.Forced, d.Restored = h.forced, h.wasRestored
+	d.Forced, d.Restored, d.Log, d.Voters = h.forced, h.wasRestored, h.end(), h.configuration()
 	if h.phase == waiting {
 		d.Removed, d.Waited = !h.force, time.Minute
 	}
@@ -215,7 +215,7 @@ func (m *model) newStatus(r report) survey.Status {
 		}
 		return s
 	case h.phase != running:
-		s.Attempt, s.Forces = ident.ID(h.at+1), h.force || h.plan.voters != 0 && !h.plan.begun
+		s.Attempt, s.Forces, s.NoData = ident.ID(h.at+1), h.force || h.plan.voters != 0 && !h.plan.begun, h.index == 0
 		if s.Cluster, s.Lineage = clusterID(h.cluster), m.lineages[h.lineage]; h.replacedBy != 0 {
 			s.Lineage = m.lineages[h.replacedBy]
 		}

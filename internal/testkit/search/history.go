@@ -33,6 +33,9 @@ type history struct {
 	// For byRecovery: the survivor's lineage, and the directories that the survivor of the first recovery knew.
 	before  historyID
 	origins [places]meetings
+	// blank says that the survivor was a founder without writes. Every bootstrap of the list begins with that state,
+	// so the founder belongs to each one whose members it has met.
+	blank bool
 }
 
 // begin returns the history that begins now at a host.
@@ -43,6 +46,7 @@ func (m *model) begin(w *world, h *host, why cause) historyID {
 		begun.parent = h.history
 	}
 	if why == byRecovery {
+		begun.blank = !h.hasWrites() || m.history(h.lineage).blank
 		if begun.before, begun.origins = h.lineage, m.history(h.lineage).origins; h.lineage == 0 {
 			begun.origins = h.met
 			begun.origins[h.at].add(h.serial, h.number)
@@ -79,8 +83,8 @@ func (m *model) gather(w *world, g *gathering, p place, why cause) historyID {
 }
 
 // mustYield reports whether a member can tell that the history of newer has replaced its own. That has a limit, which
-// the manual states: a directory from before the first recovery must be or have met one that the survivor knew, unless
-// it has nothing at all. A running member counts only the meetings with members in its store.
+// the manual states: a directory from before the first recovery must be or have met one that the survivor knew.
+// A running member counts only the meetings with members in its store.
 func (m *model) mustYield(h, newer *host) bool {
 	met := h.met
 	if runs(h) {
@@ -91,13 +95,16 @@ func (m *model) mustYield(h, newer *host) bool {
 		return false
 	case h.lineage != 0:
 		return m.replaces(newer.lineage, h.lineage)
-	case h.index == 0 && met == [places]meetings{}:
-		return true
 	}
+	return m.knowsOrigin(h, met, newer.lineage) && (h.index == 0 || m.replaces(newer.lineage, h.history))
+}
+
+// knowsOrigin reports whether the directory of h, or one in met, was known to the first survivor of a lineage.
+func (m *model) knowsOrigin(h *host, met [places]meetings, lineage historyID) bool {
 	met[h.at].add(h.serial, h.number)
-	for p, origins := range m.history(newer.lineage).origins {
+	for p, origins := range m.history(lineage).origins {
 		if met[p].overlap(origins) {
-			return h.index == 0 || m.replaces(newer.lineage, h.history)
+			return true
 		}
 	}
 	return false

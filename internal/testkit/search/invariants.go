@@ -54,6 +54,26 @@ func cannotTell(h, peer *host) bool {
 	return h.lineage == peer.lineage && !peer.knowsAnother(h) && !h.knowsAnother(peer)
 }
 
+// seenBy returns copies of hosts. Those that cannot be told from the history of peer have that history.
+func seenBy(peer *host, hosts []*host) (all []*host) {
+	for _, h := range hosts {
+		seen := *h
+		if seen.index != 0 && seen.restored == peer.restored && cannotTell(peer, &seen) {
+			seen.history = peer.history
+		}
+		all = append(all, &seen)
+	}
+	return all
+}
+
+// takesRestoredForOriginal reports whether a member that accepts a peer makes a mistake that it cannot notice. That is
+// a limit which the manual states: a snapshot gives the peer an id of the member's own history, and the member has
+// never met that id. Only a founder in its bootstrap knows that it did not begin with a snapshot.
+func (m *model) takesRestoredForOriginal(h, peer *host) bool {
+	neverMet := h.met[peer.at].directoryOf(peer.serial) == 0 && !h.beganEmpty
+	return peer.wasRestored && h.has(peer) && neverMet && m.line(h.history) != m.line(peer.history)
+}
+
 func isForcing(h *host) bool { return !runs(h) && (h.force || h.plan.voters != 0 && !h.plan.begun) }
 
 // judgeStart returns the invariant that a verdict of survey.Decide breaks, or "". why is its sentence.
@@ -65,7 +85,7 @@ func (m *model) judgeStart(h *host, reports [places]report, v verdict, why strin
 		}
 	}
 	advises := v.action == survey.Wait && strings.Contains(why, "with --force-new-cluster")
-	serves := func(o *host) bool { return m.isCurrent(o, h, others) && canElect(others, o) }
+	serves := func(o *host) bool { return o.index != 0 && m.isCurrent(o, h, others) && canElect(others, o) }
 	if advises && slices.ContainsFunc(others, serves) {
 		return "V2: a sentence advises --force-new-cluster beside a quorum"
 	}
@@ -129,7 +149,7 @@ func (m *model) judgeResumption(h *host, reports [places]report, v verdict) stri
 	switch {
 	case v.action == survey.Serve, h.force, h.phase == waiting, beginsAlone, !h.hasWrites():
 	case slices.ContainsFunc(others, func(o *host) bool { return believed(o) && removes(o) }):
-	case h.wasRestored && slices.ContainsFunc(others, func(o *host) bool { return canElect(others, o) }):
+	case h.wasRestored && slices.ContainsFunc(others, func(o *host) bool { return canElect(seenBy(o, others), o) }):
 	case h.wasRestored && !h.hasServed() && slices.ContainsFunc(foreign, func(o *host) bool { return o.restored }):
 	case h.wasRestored:
 		return "V5: a restored member does not start because of a peer without a quorum"
@@ -158,8 +178,9 @@ func (m *model) judgeEmpty(h *host, reports [places]report, v verdict) string {
 	case v.action == survey.Found && !h.pledged:
 		return "H2: a member bootstraps without a pledge"
 	case v.action == survey.Found && withData != 0:
-		if answered(func(o *host) bool { return o.cluster == listCluster }) == 0 {
-			return "H2: a member bootstraps beside another cluster"
+		expects := func(o *host) bool { return o.cluster == listCluster && o.member[h.at] == founder && !o.wasRestored }
+		if answered(expects) == 0 {
+			return "H2: a member bootstraps beside a cluster that does not expect it"
 		}
 	case withData != 0 || otherFounders&^answered((*host).isEmpty) != 0:
 		return "H2: a bootstrap begins although a listed member has not answered that it is empty"
@@ -224,6 +245,8 @@ func (m *model) judgeReplacement(h *host, by historyID, peers []*host) string {
 		return ""
 	case h.lineage != 0:
 		return "V7: a recovery stops another one"
+	case m.history(by).blank && !h.restored && m.knowsOrigin(h, h.met, by):
+		return ""
 	case h.wasRestored:
 		return "V5: a recovery stops a restored cluster that it has not replaced"
 	}
@@ -235,12 +258,9 @@ func (m *model) checkStop(w *world, h, peer *host, dataLost bool) {
 	own, other := historyOf(h), historyOf(peer)
 	var all []*host
 	for p := range w.running().all() {
-		seen := w.hosts[p]
-		if seen.index != 0 && seen.restored == peer.restored && cannotTell(peer, &seen) {
-			seen.history = peer.history
-		}
-		all = append(all, &seen)
+		all = append(all, &w.hosts[p])
 	}
+	all = seenBy(peer, all)
 	hasQuorum := func(o *host) bool { return m.line(o.history) == m.line(other) && canElect(all, o) }
 	switch {
 	case !peer.removed[h.at].has(h.serial) && (!dataLost || !peer.knowsAnother(h)):

@@ -223,7 +223,6 @@ func (s *searcher) expand(id uint32, list func([]step, *world) []step) (moves bo
 	s.steps = list(s.steps[:0], &from)
 	for _, step := range s.steps {
 		w := from
-		s.ends = false
 		s.take(&w, step)
 		switch {
 		case s.ends && s.broken == "":

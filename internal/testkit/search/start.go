@@ -269,8 +269,8 @@ func (m *model) planRecovery(w *world, p place, v view) {
 	w.stop(p)
 	h, reports := &w.hosts[p], m.ask(w, p, v)
 	proposed := m.proposals.get(question{m.hosts.idOf(*h), reports}, func() (proposed proposal) {
-		facts := takeover.Facts{Last: h.end(), Applied: store.Applied{Revision: 1}, Directory: m.directory(h),
-			Voters: h.configuration(), Settings: m.settings(h), Answers: m.answers(h, reports)}
+		facts := takeover.Facts{Applied: store.Applied{Revision: 1}, Directory: m.directory(h),
+			Settings: m.settings(h), Answers: m.answers(h, reports)}
 		facts.Directory.Recovers = true
 		got, err := takeover.Decide(facts, takeover.Choice{DiscardNewer: true})
 		if loss := got.Plan.Accepted.Log; err == nil {

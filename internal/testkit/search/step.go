@@ -168,6 +168,7 @@ func (m *model) faults(steps []step, w *world) []step {
 // take changes the world by a step, and by all that Raft then does.
 func (m *model) take(w *world, s step) {
 	before, h := *w, &w.hosts[s.at]
+	m.ends = false
 	switch s.kind {
 	case makeSurvey:
 		m.round(w, s.at, s.view, false)
@@ -205,7 +206,7 @@ func (m *model) take(w *world, s step) {
 	case interruptRecovery:
 		m.round(w, s.at, s.view, true)
 	}
-	if *w != before {
+	if *w != before && !m.ends {
 		m.replicate(w)
 	}
 }

@@ -22,7 +22,6 @@ import (
 	"strings"
 	"time"
 
-	"holdfast/internal/cluster/quorum"
 	"holdfast/internal/cluster/survey"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/shell"
@@ -35,12 +34,9 @@ import (
 // Facts are what a stopped member has, and what it can find out about the other copies.
 type Facts struct {
 	// The state after the last entry of the log, committed or not. Directory.Members is of that state too.
-	Last      ident.Position
 	Applied   store.Applied
 	Following machine.FollowState
 	Directory survey.Directory
-	// Voters are those with which the member would start. A change at the end of its log may not be committed.
-	Voters quorum.Voters
 	// Now is the time on the member's wall clock.
 	Now time.Time
 
@@ -144,7 +140,7 @@ func Decide(f Facts, c Choice) (p Proposal, err error) {
 	if !own.In(f.Settings.URLs) {
 		p.NewURL = f.Settings.URLs[0]
 	}
-	p.Plan.Last, p.Plan.From = f.Last, f.Applied.Revision
+	p.Plan.Last, p.Plan.From = d.Log, f.Applied.Revision
 	p.Plan.To, p.Now, p.WrongClock = f.newRevision(), f.Now, f.warnOfClock()
 	p.RaisesVersion = f.Applied.MachineVersion < machine.RolesVersion
 	p.HasArchive = f.Archive != ""
@@ -168,7 +164,7 @@ func Decide(f Facts, c Choice) (p Proposal, err error) {
 // refusal returns why no choice allows a recovery from this member, or nil.
 func (f *Facts) refusal(own member.Member) error {
 	d := &f.Directory
-	otherVoter := func(m member.Member) bool { return m.ID != own.ID && (!m.Learner || f.Voters.Has(m.ID)) }
+	otherVoter := func(m member.Member) bool { return m.ID != own.ID && (!m.Learner || d.Voters.Has(m.ID)) }
 	switch obstacle := d.RecoveryObstacle(f.Settings, f.Answers); {
 	case obstacle != "":
 		return fmt.Errorf("the recovery is refused, because %s", obstacle)

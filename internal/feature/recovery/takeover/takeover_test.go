@@ -17,7 +17,8 @@ import (
 
 // survivor returns the facts of the observer west1. The voter east is silent, and the observer west2 has the same log.
 func survivor() Facts {
-	f := Facts{Last: ident.Position{Index: 50, Term: 4}, Applied: store.Applied{Revision: 20}}
+	f := Facts{Applied: store.Applied{Revision: 20}}
+	f.Directory.Log = ident.Position{Index: 50, Term: 4}
 	f.Settings = survey.Settings{URLs: []string{"west1"}, Peers: []string{"east", "west2"}, Listed: true}
 	f.Directory.Identity = survey.Identity{Cluster: 7, Member: 2}
 	peer := survey.Status{Identity: survey.Identity{Cluster: 7, Member: 3}, LastIndex: 50, LastTerm: 4}
@@ -61,7 +62,7 @@ func TestDecide(t *testing.T) {
 		"a leader that has gone": {peerHeardLeader(2 * time.Second), "", billion + 20},
 		"an outgoing voter": {func(f *Facts) {
 			f.Directory.Members[0].Learner = true
-			f.Voters = quorum.VotersOf([]uint64{2}, []uint64{1, 2})
+			f.Directory.Voters = quorum.VotersOf([]uint64{2}, []uint64{1, 2})
 		}, "", billion + 20},
 		"a running original": {func(f *Facts) { f.Answers[1].Member = 2 }, "is a copy", 0},
 		"another start":      {func(f *Facts) { f.Answers[1].Forces = true }, "is starting with", 0},
