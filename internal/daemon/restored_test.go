@@ -98,6 +98,9 @@ func TestStaleMemberBesideRestoredMajority(t *testing.T) {
 // A stale observer has met only one of the first ids, so nothing tells it that the other two restored members have
 // another history. They must not count as its quorum, or it would stop the member that it knows (survey.V5).
 func TestRestoredMembersAreNoQuorumOfStaleObserver(t *testing.T) {
+	if testing.Short() {
+		t.Skip("by design: it starts many members, and adds no concurrency to the tests beside it")
+	}
 	membertest.Virtual(t, func(t *testing.T) {
 		sites := newSites(t, 3, 1)
 		c, known, stale := startRestorable(sites.listedCluster, sites.main), sites.main[0], sites.second[0]
@@ -205,6 +208,7 @@ func restoredWithRemovedID(c *restorable, a, b, _ *membertest.Member) {
 	c.wipe(a)
 	c.Start(a)
 	c.voters(c.Members...)
+	time.Sleep(refusalsTime) // until the others no longer call the removed id
 	oneRestoredBesideMajority(c, a, b, nil)
 	c.wipe(a)
 	c.Start(a)
