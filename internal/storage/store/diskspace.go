@@ -79,6 +79,15 @@ func (r *diskSpace) leaveFree() uint64 {
 	return min(max(half, r.levelBytes/8), r.levelBytes+setAside)
 }
 
+// enoughFor returns free bytes with which work may write this many. It is the inverse of leaveFree, rounded up.
+func (r *diskSpace) enoughFor(bytes uint64) uint64 {
+	enough := bytes + r.levelBytes
+	if enough > r.reserveBytes { // only the space above the reserve is left for deletions
+		enough += min(r.setAside.Load(), bytes+r.replaced.Load())
+	}
+	return enough
+}
+
 // roomFor returns ErrNoRoom unless work may write this many bytes.
 func (r *diskSpace) roomFor(bytes uint64) error {
 	if free, need := r.free(), bytes+r.leaveFree(); free < need {
@@ -107,7 +116,7 @@ func (db *DB) measureRoom() error {
 func (db *DB) RoomToReclaim() uint64 {
 	r, m := &db.monitor.disk, db.Metrics()
 	output := max(r.wanted.Load(), min(db.usage(m), r.levelBytes), db.flushBytes(m))
-	return output + r.levelBytes
+	return r.enoughFor(output)
 }
 
 // Free returns the free bytes of the store's disk. If the file system cannot tell, the result is very large.

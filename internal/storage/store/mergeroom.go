@@ -67,8 +67,9 @@ func (r *diskSpace) mergeBegins(merge pebble.CompactionInfo) {
 // mergeFS returns the file system on which a merge creates its next file, or refuses the merge.
 func (r *diskSpace) mergeFS(fs vfs.FS, closing <-chan struct{}) (vfs.FS, error) {
 	if r.refused.Swap(false) { // Pebble may repeat a merge at once that was given up
-		need := r.wanted.Load() + r.levelBytes // no merge leaves more free; see leaveFree
-		r.postpone(need-min(need, r.free()), closing)
+		// The merge has just failed, so some room is missing even if its input would fit now.
+		need := r.enoughFor(r.wanted.Load())
+		r.postpone(max(need-min(need, r.free()), r.levelBytes/8), closing)
 	}
 	// The first table of the running merges decides what they leave free.
 	if r.floor.Load() == 0 {

@@ -207,6 +207,28 @@ func TestBlockedMergesAreReported(t *testing.T) {
 	}
 }
 
+// The room that the store asks for is enough for its work, also beside the space that is set aside.
+func TestRoomAskedForIsEnough(t *testing.T) {
+	const mib = 1 << 20
+	disk := newSmallDisk(0)
+	r := &diskSpace{fs: disk, levelBytes: 4 * mib, reserveBytes: 16 * mib}
+	amounts := []uint64{0, mib, 5 * mib, 12 * mib, 13 * mib, 40 * mib, 500 * mib}
+	for _, setAside := range amounts {
+		for _, replaced := range amounts {
+			for _, output := range amounts {
+				r.setAside.Store(setAside)
+				r.replaced.Store(replaced)
+				for _, more := range amounts {
+					disk.size.Store(int64(r.enoughFor(output) + more))
+					if err := r.roomFor(output); err != nil {
+						t.Fatalf("with %d bytes set aside and %d replaced: %v", setAside, replaced, err)
+					}
+				}
+			}
+		}
+	}
+}
+
 // A flush writes small files for each span, so room for the memtables alone is not enough.
 func TestFlushNeedsRoomForItsFiles(t *testing.T) {
 	db := filled(t, newSmallDisk(1<<30))
