@@ -15,6 +15,7 @@ import (
 	"holdfast/internal/cli/terminal"
 	"holdfast/internal/lib/crypt"
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/lib/shell"
 	"holdfast/internal/state/mvcc"
 	"holdfast/internal/storage/datadir"
 	"holdfast/internal/storage/store"
@@ -43,8 +44,11 @@ func (t *tool) hashCommand() *cobra.Command {
 				if err != nil {
 					return err
 				}
+				if warning, err = describeQuarantine(d, applied); err != nil {
+					return err
+				}
 				if revision == 0 {
-					warning = describeUnapplied(d, applied)
+					warning += describeUnapplied(d, applied)
 				}
 				kv, err := mvcc.Open(db, mvcc.Options{})
 				if err != nil {
@@ -72,6 +76,25 @@ func (t *tool) hashCommand() *cobra.Command {
 	}
 	keys.AddTo(c.Flags())
 	return c
+}
+
+// errPlaceholder refuses a store that has the revision of a member, but none of its keys.
+var errPlaceholder = errors.New("an unfinished repair has deleted the keys of this member: " +
+	"start it, and run \"holdfast member repair\" again")
+
+// describeQuarantine returns a warning if the store is known to be wrong. Its hash is still that of the member's keys,
+// and shows how they differ. That is not so for the placeholder of a repair, for which the error is errPlaceholder.
+func describeQuarantine(d *datadir.Dir, applied store.Applied) (warning string, err error) {
+	q, marked, err := d.Quarantine()
+	switch {
+	case err != nil:
+		return fmt.Sprintf("Warning: the member may be in quarantine: %v\n", err), nil
+	case !marked:
+		return "", nil
+	case q.Damaged && applied.Versions == 0:
+		return "", errPlaceholder
+	}
+	return fmt.Sprintf("Warning: the member is in quarantine, so its keys may be wrong: %s\n", shell.Text(q.Cause)), nil
 }
 
 // describeUnapplied returns a warning if the log may have changes that the store lacks. Only the log is synced, so
