@@ -141,6 +141,67 @@ func TestRepairWithoutRoomForOneStore(t *testing.T) {
 	})
 }
 
+// TestRepairWithoutRoomForDeletions checks a repair while another program holds the space that is set aside. It ends in
+// a quiet cluster. In a busy one it says that the disk is too full, and does not wait in silence.
+func TestRepairWithoutRoomForDeletions(t *testing.T) {
+	for _, busy := range []bool{false, true} {
+		membertest.RunVirtual(t, fmt.Sprint("busy=", busy), func(t *testing.T) {
+			c := startWithDisks(t, "--min-free-bytes=1MiB")
+			wrong, noise := c.Others(c.Leader())[0], rand.NewChaCha8([32]byte{})
+			others := c.Client(c.Others(wrong)...)
+			// Their deletion takes 4 MB, because the part of a key beyond 2 KiB counts four times.
+			if err := putKeys(t, others, noise, 10_000, 0); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(time.Second)
+			wrong.Stop()
+			divergeStore(t, wrong.FS)
+			c.Start(wrong)
+			c.Put(others, "after", "")
+			alarmed(c, c.Leader(), wrong.ID())
+			setRoom(3_500_000, wrong)
+			if v := wrong.Node().Space.Verdict(); v.Remainder > -500_000 {
+				t.Fatalf("the verdict is %+v", v)
+			}
+			repaired := make(chan error)
+			through := c.Client(wrong)
+			if busy {
+				wrong.SlowDisk(50 * time.Millisecond)
+			}
+			go func() { repaired <- repairCall(within(t), through) }()
+			for ended := false; !ended; {
+				select {
+				case err := <-repaired:
+					if ended = true; busy != (err != nil) || busy && !strings.Contains(err.Error(), "free at least") {
+						t.Errorf("the repair says: %v", err)
+					}
+				case <-time.After(100 * time.Millisecond):
+					if busy && wrong.Logs.FilterMessage("a snapshot has arrived").Len() > 0 {
+						c.Put(others, "busy", strings.Repeat("x", 300_000))
+					}
+				}
+			}
+		})
+	}
+}
+
+// TestRepairKeepsKeysThatOthersMayLack checks that a repair deletes no keys while only one other member can show that
+// it has them.
+func TestRepairKeepsKeysThatOthersMayLack(t *testing.T) {
+	membertest.Virtual(t, func(t *testing.T) {
+		w := startWrongMember(t, 2*tightReserve)
+		away := w.c.Others(w.c.Leader(), w.Member)[0]
+		away.Stop()
+		err := w.repair()
+		if err == nil || !strings.Contains(err.Error(), "can read theirs") || w.Node().Applied().LiveKeys < 200 {
+			t.Fatalf("%d keys are left, and the repair says: %v", w.Node().Applied().LiveKeys, err)
+		}
+		w.c.Start(away)
+		w.c.Eventually("repair", func(context.Context) error { return w.repair() })
+		w.checkRepaired()
+	})
+}
+
 // TestPowerCutsWhileRepairingAFullDisk restarts the member from the disks that power cuts between the steps of such
 // a repair leave. It must refuse reads, and apply nothing to a store without keys.
 func TestPowerCutsWhileRepairingAFullDisk(t *testing.T) {

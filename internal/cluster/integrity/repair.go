@@ -1,17 +1,23 @@
 package integrity
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.uber.org/zap"
 
 	"holdfast/internal/cluster/integrity/digest"
+	"holdfast/internal/cluster/node"
 	"holdfast/internal/cluster/snapshot"
+	"holdfast/internal/cluster/space"
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/lib/shell"
 	"holdfast/internal/state/command"
 )
 
@@ -24,6 +30,8 @@ var (
 	// ErrNobodyToAsk: there is no other member from which the state could be fetched.
 	ErrNobodyToAsk = errors.New("there is no other member from which the state could be fetched; restore the member from a backup")
 )
+
+var errNoEntries = errors.New("the disk is too full for the entries that confirm it")
 
 // Repaired is the result of a repair.
 type Repaired struct {
@@ -53,13 +61,9 @@ func (g *Guard) Repair(ctx context.Context) (Repaired, error) {
 	if err := g.fetch(ctx); err != nil {
 		return Repaired{}, fmt.Errorf("fetch a new copy of the state: %w", err)
 	}
-	r := Repaired{}
-	var err error
-	if r.Index, err = g.waitConfirmed(ctx); err != nil {
-		return Repaired{}, fmt.Errorf("compare the digest of the new state with the others': %w", err)
-	}
-	if r.Revision, err = g.sameKeys(ctx); err != nil {
-		return Repaired{}, fmt.Errorf("compare the keys of the new state with the others': %w", err)
+	r, err := g.confirm(ctx)
+	if err != nil {
+		return Repaired{}, err
 	}
 	if err := g.leaveQuarantine(ctx); err != nil {
 		return Repaired{}, err
@@ -71,15 +75,75 @@ func (g *Guard) Repair(ctx context.Context) (Repaired, error) {
 }
 
 // fetch replaces the member's state by the leader's. If the disk has no room for both, it deletes the member's keys
-// first. It does not do that while no majority agrees, because they may be the right ones.
+// first. It does not do that while no majority agrees or has them, because they may be the right ones.
 func (g *Guard) fetch(ctx context.Context) error {
 	err := g.node.Snapshots.Refetch(ctx)
 	if !errors.Is(err, snapshot.ErrNoRoom) || !g.singledOut() {
 		return err
 	}
+	if hasKeys := g.node.Applied().Versions > 0; hasKeys && !g.othersHaveKeys(ctx) {
+		return cmp.Or(ctx.Err(), fmt.Errorf("%w; or start and repair the other members: this one deletes its keys "+
+			"to make room only if a majority of the voters can read theirs", err))
+	}
 	// An alarm alone can be disarmed, but a member without keys must not serve again before a repair has ended.
 	g.enterQuarantine(g.Quarantine())
 	return g.node.Snapshots.RefetchInPlace(ctx, g.Quarantine())
+}
+
+// othersHaveKeys reports whether a majority of the voters has just read all keys, without this member and without those
+// that are accused. Damage shows only when it is read, so until then this member may have the only copy of a key.
+func (g *Guard) othersHaveKeys(ctx context.Context) bool {
+	others := memberIDs(g.node.Replica.Machine().ConfState().GetVoters())
+	majority := len(others)/2 + 1
+	others = slices.DeleteFunc(others, func(id ident.MemberID) bool { return id == g.node.Identity.Member })
+	var whole atomic.Int64
+	var group sync.WaitGroup
+	for _, id := range others {
+		group.Go(func() {
+			_, err := g.node.Transport.Call(ctx, id, node.CallHash, appendHashRequest(0))
+			if err == nil && !g.node.HasCorruptAlarm(id) {
+				whole.Add(1)
+			}
+		})
+	}
+	group.Wait()
+	return int(whole.Load()) >= min(majority, len(others)) // of two voters, the other one is enough
+}
+
+// whileTakingEntries returns a context that also ends, with the reason as its cause, when the member has no room for
+// further entries. A repair would otherwise wait for them in silence. The caller must call stop.
+func (g *Guard) whileTakingEntries(ctx context.Context) (_ context.Context, stop func()) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	var watcher sync.WaitGroup
+	watcher.Go(func() {
+		for g.wait(ctx, judgeInterval) == nil {
+			if v := g.node.Space.Verdict(); v.Entries == space.NoEntries {
+				missing := max(v.Missing+v.Missing/10, 1<<20) // the printed size may be rounded down
+				cancel(fmt.Errorf("%w (%s); free at least %s there, and repair the member again",
+					errNoEntries, v.Reason(), shell.Size(missing)))
+			}
+		}
+	})
+	return ctx, func() {
+		cancel(nil)
+		watcher.Wait()
+	}
+}
+
+// confirm compares the digest and the keys of the new state with those of the majority.
+func (g *Guard) confirm(ctx context.Context) (r Repaired, err error) {
+	taking, stop := g.whileTakingEntries(ctx)
+	defer stop()
+	if r.Index, err = g.waitConfirmed(taking); err != nil {
+		if cause := context.Cause(taking); errors.Is(cause, errNoEntries) {
+			err = cause
+		}
+		return r, fmt.Errorf("compare the digest of the new state with the others': %w", err)
+	}
+	if r.Revision, err = g.sameKeys(ctx); err != nil {
+		return r, fmt.Errorf("compare the keys of the new state with the others': %w", err)
+	}
+	return r, nil
 }
 
 // waitConfirmed waits until the majority confirms the member's digest at an entry after the adoption of the new state.
