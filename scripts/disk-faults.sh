@@ -8,8 +8,8 @@ export HOLDFAST_EVERY_BYTE=1 HOLDFAST_POWER_CUTS=2000 HOLDFAST_FAILURES=500 HOLD
 export HOLDFAST_WRITE_BACKS=40
 tests='Crash|PowerCut|Fail|Damage|Flip|Torn|Corrupt|Full|Missing|Witness|Adopted|Stall|Encrypted|SameState|AgreesWithModel'
 packages=$(scripts/packages-with-tests.sh "$tests")
-# These fill real file systems. Each run has twelve clusters, so they are repeated less often.
-volumes='^TestFullDisk(StopsNoMember|AfterOthersTookIt)Integration$'
+# These fill real file systems. Each run has fourteen clusters, so they are repeated less often.
+volumes='^TestFullDisk(StopsNoMember|AfterOthersTookIt|OfASmallerMember)Integration$'
 code=0
 HOLDFAST_ALL_FULL_DISKS=1 go test -count "${DISK_FAULTS_VOLUMES:-2}" -timeout "${DISK_FAULTS_TIMEOUT:-2h}" \
 	-run "$volumes" ./test/e2e || code=$?

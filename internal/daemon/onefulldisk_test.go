@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math/rand/v2"
 	"os"
 	"os/exec"
 	"strings"
@@ -134,6 +135,47 @@ func TestFullMemberKeepsItsReserve(t *testing.T) {
 		setRoom(ampleRoom, full)
 		expectPuts(c, full, 1, nil)
 	})
+}
+
+// TestRoomForDeletionsYieldsToTheQuorum lets a member miss more keys than it could delete. It keeps its room for
+// deletions while the others are a quorum, also after a restart and if they have little room. Without one of them, it
+// uses that room, and "status" warns (space.P5).
+func TestRoomForDeletionsYieldsToTheQuorum(t *testing.T) {
+	for _, absent := range []bool{false, true} {
+		membertest.RunVirtual(t, fmt.Sprint("absent=", absent), func(t *testing.T) {
+			const keys = 600 // their deletion takes 3 MB
+			c := startWithDisks(t, "--min-free-bytes=1MiB")
+			leader, noise := c.Leader(), rand.NewChaCha8([32]byte{})
+			full, third, client := c.Others(leader)[0], c.Others(leader)[1], c.Client(leader)
+			setRoom(2_500_000, full)
+			for i := range keys / 50 {
+				if absent && i == 6 { // it has just become full
+					full.Kill()
+				}
+				if err := putKeys(t, client, noise, 2000, 0); err != nil {
+					t.Fatal(err)
+				}
+				time.Sleep(time.Second)
+			}
+			setRoom(6_500_000, leader, third)
+			if !absent {
+				full.Kill()
+			}
+			c.Start(full)
+			time.Sleep(15 * time.Second)
+			if v := full.Node().Space.Verdict(); v.Remainder < 0 || len(leader.Node().Alarms()) == 0 {
+				t.Fatalf("the verdict is %+v, and the alarms are %v", v, leader.Node().Alarms())
+			}
+			if state := healthOf(full); state.Fault != health.DiskFull || !state.TurnsAway {
+				t.Errorf("the member keeps its clients: %+v", state)
+			}
+			third.Kill()
+			time.Sleep(15 * time.Second)
+			if got := countKeys(t, client, "k"); got != keys || !statusFinds(t, client, "no-room-to-delete") {
+				t.Errorf("there are %d keys, and status says %+v", got, verdictAt(c, leader))
+			}
+		})
+	}
 }
 
 // TestFullMemberCatchesUpBySnapshot needs a full member for the quorum. The entries that it has missed do not fit on its

@@ -14,6 +14,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"holdfast/internal/daemon/wiring"
+	"holdfast/internal/testkit/hardware"
 	"holdfast/internal/testkit/membertest"
 )
 
@@ -166,7 +167,7 @@ func TestRepairWithoutRoomForDeletions(t *testing.T) {
 			repaired := make(chan error)
 			through := c.Client(wrong)
 			if busy {
-				wrong.SlowDisk(50 * time.Millisecond)
+				c.UnevenLinks(hardware.Latency{Min: 20 * time.Millisecond})
 			}
 			go func() { repaired <- repairCall(within(t), through) }()
 			for ended := false; !ended; {
@@ -175,8 +176,8 @@ func TestRepairWithoutRoomForDeletions(t *testing.T) {
 					if ended = true; busy != (err != nil) || busy && !strings.Contains(err.Error(), "free at least") {
 						t.Errorf("the repair says: %v", err)
 					}
-				case <-time.After(100 * time.Millisecond):
-					if busy && wrong.Logs.FilterMessage("a snapshot has arrived").Len() > 0 {
+				case <-time.After(10 * time.Millisecond):
+					if busy && wrong.Logs.FilterMessage("receiving a snapshot").Len() > 0 {
 						c.Put(others, "busy", strings.Repeat("x", 300_000))
 					}
 				}

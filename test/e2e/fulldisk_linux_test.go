@@ -98,6 +98,38 @@ func TestFullDiskAfterOthersTookItIntegration(t *testing.T) {
 	})
 }
 
+// TestFullDiskOfASmallerMemberIntegration checks the exception to the first guarantee. The quorum needs a member that
+// has room for the keys that it has missed, but not for their deletion. It must take them, from the log or from a
+// snapshot. After a deletion of all keys, the second guarantee must hold for it.
+func TestFullDiskOfASmallerMemberIntegration(t *testing.T) {
+	for name, kept := range map[string]string{"log": "5000", "snapshot": "1"} {
+		t.Run(name, func(t *testing.T) {
+			c := startOnVolumes(t, fullDiskCase{"ext4", 3}, false, "--snapshot-catchup-entries="+kept)
+			other, small := c.Members[1], c.Members[2]
+			c.takeAway(small)
+			c.leave(0, c.reserve*13/2)
+			c.leave(1, c.reserve*13/2)
+			keys := newKeyLedger(c)
+			keys.stopRenewals()
+			keys.groups, keys.keyBytes, keys.valueBytes = keys.groups[:1], 2600, 1
+			keys.groups[0].lease = 0
+			for range c.reserve / 190_000 { // the keys take twice the reserve, and their deletion nearly as much
+				keys.write(64)
+			}
+			c.leave(2, c.reserve*13/4)
+			c.takeAway(other)
+			c.must(small.Start())
+			c.must(small.Ready(within(t)))
+			keys.deleteAllOnce()
+			c.terminate(small)
+			c.must(other.Start())
+			c.startWithRoomAskedFor(2)
+			c.away = nil
+			keys.verify()
+		})
+	}
+}
+
 // volumeCluster is a cluster whose members each have a file system of their own.
 type volumeCluster struct {
 	*launch.Cluster
@@ -108,11 +140,12 @@ type volumeCluster struct {
 	room    []int64 // free bytes of each volume before the first start
 	reserve int64
 	rounds  int
+	away    *launch.Member // the test has stopped it
 }
 
 // startOnVolumes starts a cluster on volumes of a random size. Other data takes most of each from the beginning, to
 // keep the test short. What it leaves differs a little between members.
-func startOnVolumes(t *testing.T, one fullDiskCase, long bool) *volumeCluster {
+func startOnVolumes(t *testing.T, one fullDiskCase, long bool, flags ...string) *volumeCluster {
 	c := &volumeCluster{t: t, random: rand.New(rand.NewPCG(servertest.Seed(t), 0)), rounds: 1}
 	size, reserves := int64(launch.LeastVolumeBytes), 4+c.random.Float64()
 	if one.fileSystem == "ext4" {
@@ -124,7 +157,7 @@ func startOnVolumes(t *testing.T, one fullDiskCase, long bool) *volumeCluster {
 	for range one.members { // before the cluster, so that they are unmounted after its end
 		c.volumes = append(c.volumes, servertest.Volume(t, one.fileSystem, size))
 	}
-	c.Cluster = servertest.NewCluster(t, launch.Config{Size: one.members})
+	c.Cluster = servertest.NewCluster(t, launch.Config{Size: one.members, Flags: flags})
 	for i, m := range c.Members {
 		total, _, err := c.volumes[i].Usage()
 		c.reserve = int64(config.DiskReserve(uint64(total)))
@@ -173,7 +206,7 @@ func (c *volumeCluster) until(what string, try func(context.Context) error) {
 	deadline := time.Now().Add(3 * waitTimeout)
 	for {
 		for i, m := range c.Members {
-			if !m.Running() {
+			if !m.Running() && m != c.away {
 				c.t.Fatalf("%s: %s has stopped by itself, and has %d bytes free", what, m, c.free(i))
 			}
 		}
@@ -188,6 +221,12 @@ func (c *volumeCluster) until(what string, try func(context.Context) error) {
 		}
 		time.Sleep(100 * time.Millisecond)
 	}
+}
+
+// takeAway kills a member, which may then stay down.
+func (c *volumeCluster) takeAway(m *launch.Member) {
+	m.Kill()
+	c.away = m
 }
 
 // killOne kills a random member at a random moment within limit, and starts it again.

@@ -17,6 +17,7 @@ type Facts struct {
 	Untrusted bool // its state may be wrong, so it may have stopped applying on purpose
 	Full      bool // its disk is down to the reserve
 	Spent     bool // it is Full, and has taken all the entries that it has room for
+	CutShort  bool // it had no room for the last entries that it was offered while it caught up
 	Ample     bool // its disk has so much room that the cluster can do without a member that is Full
 
 	ExpiryRoom int64 // see space.Verdict
@@ -211,6 +212,8 @@ func (m *Monitor) decide() State {
 		return State{networkFault, othersServing || m.voters(func(p *peer) bool { return !m.reportedWithin(p, m.patience) }) >= m.quorum(), othersServing}
 	case m.facts.Spent && m.roomElsewhere():
 		m.found = DiskFull
+		return State{DiskFull, true, true}
+	case m.facts.Full && m.facts.CutShort && m.lags(): // it reports no fault, because its alarm must stay
 		return State{DiskFull, true, true}
 	case stallFault != None && othersServing:
 		m.found = stallFault

@@ -265,6 +265,29 @@ func TestDispensable(t *testing.T) {
 	}
 }
 
+// A member is needed unless a majority goes on that has applied more than it has. Their room does not matter.
+func TestNeeded(t *testing.T) {
+	for name, change := range map[string]func(c *cluster){
+		"":              func(*cluster) {},
+		"unheard":       func(c *cluster) { c.sever(2, 1) },
+		"dead":          func(c *cluster) { c.members[1].frozen = true },
+		"as far behind": func(c *cluster) { c.members[1].applierStalls, c.members[1].Applied = true, 1 },
+	} {
+		c := newCluster(3, time.Second)
+		behind := c.members[2]
+		behind.applierStalls, behind.Applied = true, 1
+		c.run(t, 3*time.Second)
+		change(c)
+		for range 60 {
+			c.members[1].Steps++ // a member that lags has no fault
+			c.run(t, testTick)
+		}
+		if want := name != "" && name != "unheard"; behind.Needed() != want {
+			t.Errorf("beside a member that is %q: needed %v", name, behind.Needed())
+		}
+	}
+}
+
 // A full member that loses one link raises no alarm while the other two hear each other.
 func TestDispensableWithoutOneLink(t *testing.T) {
 	c := newCluster(3, time.Second)

@@ -5,12 +5,21 @@ import (
 	"holdfast/internal/lib/ident"
 )
 
-// hasRoom reports whether a peer is live, keeps up with this member, and has ample room on its disk. It overlooks a
-// short silence, because the alarm that would follow fails the writes of all clients. If only this member has lost its link to
-// the peer, the last report still counts: a peer that fills up meanwhile raises the alarm itself.
-func (m *Monitor) hasRoom(p *peer) bool {
+// goesOn reports whether a peer is live and keeps up with this member. It overlooks a short silence, because the alarm
+// that would follow fails the writes of all clients. If only this member has lost its link to the peer, the last report
+// still counts: a peer that fills up meanwhile raises the alarm itself.
+func (m *Monitor) goesOn(p *peer) bool {
 	hears := func(other *peer) bool { return m.keepsUp(other) && other.report.linkTo(p.ID).Silence < m.patience }
-	return p != nil && p.report.Ample && (m.keepsUp(p) || m.lost(p) && m.voters(hears) > 0)
+	return m.keepsUp(p) || m.lost(p) && m.voters(hears) > 0
+}
+
+// hasRoom reports whether a peer goes on, and has ample room on its disk.
+func (m *Monitor) hasRoom(p *peer) bool { return p != nil && p.report.Ample && m.goesOn(p) }
+
+// awaited reports whether the report of a peer may still be under way, after a start or a fault of the links.
+func (m *Monitor) awaited(p *peer) bool {
+	known := m.reportedWithin(p, m.patience) || p.Connected && !p.Reports
+	return m.now < m.unsureUntil && !known
 }
 
 // roomElsewhere reports whether a majority can go on writing without this member.
@@ -20,8 +29,15 @@ func (m *Monitor) roomElsewhere() bool { return m.facts.Observer || m.voters(m.h
 // NOSPACE. After a start or a fault of its links, it first waits for the reports of the others.
 func (m *Monitor) Dispensable() bool {
 	return m.facts.Observer || m.quorum() <= m.voters(func(p *peer) bool {
-		known := m.reportedWithin(p, m.patience) || p.Connected && !p.Reports
-		return m.hasRoom(p) || m.now < m.unsureUntil && (!known || p.report.Ample)
+		return m.hasRoom(p) || m.awaited(p) || m.now < m.unsureUntil && p.report.Ample
+	})
+}
+
+// Needed reports whether the cluster has no quorum unless this member catches up. A peer that has applied no more than
+// this member does not count, because its disk may be full too.
+func (m *Monitor) Needed() bool {
+	return m.facts.Voter && m.quorum() > m.voters(func(p *peer) bool {
+		return m.goesOn(p) && p.report.Applied > m.facts.Applied || m.awaited(p)
 	})
 }
 

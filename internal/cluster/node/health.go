@@ -40,7 +40,7 @@ type monitor struct {
 	reported      healthEvents  // only run uses it
 	lastHeartbeat time.Duration // when the loop last made an assessment; only the loop uses it
 
-	withdraws, dispensable, peersServe, stuck atomic.Bool // as health.Monitor has last decided
+	withdraws, dispensable, needed, peersServe, stuck atomic.Bool // as health.Monitor has last decided
 
 	mu struct {
 		sync.Mutex
@@ -165,6 +165,7 @@ func (m *monitor) assess(ms []transport.Message) {
 	report, receivers := m.mu.health.Report()
 	m.withdraws.Store(m.mu.health.Withdraws())
 	m.dispensable.Store(m.mu.health.Dispensable())
+	m.needed.Store(m.mu.health.Needed())
 	m.peersServe.Store(m.mu.health.PeersServe())
 	logStall, loopStall := m.mu.health.Stalls()
 	m.stuck.Store(loopStall > stalledAfter && logStall <= stalledAfter)
@@ -212,6 +213,7 @@ func (m *monitor) facts() health.Facts {
 	f.Queued, f.Written, f.Steps = m.progress()
 	v := m.space.Verdict()
 	f.Full, f.Spent, f.Ample, f.ExpiryRoom = v.DiskFull, v.Spent, v.Ample, v.ExpiryRoom
+	f.CutShort = m.space.cutShort.Load()
 	f.Offer = m.space.ownOffer(v)
 	f.Steps += m.shared.current.Load().DB.StallProgress()
 	if lead := m.shared.leading.Load(); lead != nil && lead.term == s.Term {

@@ -24,6 +24,7 @@ import (
 	"holdfast/internal/cluster/proposal"
 	"holdfast/internal/cluster/replica"
 	"holdfast/internal/cluster/snapshot/transfer"
+	"holdfast/internal/cluster/space"
 	"holdfast/internal/cluster/transport"
 	"holdfast/internal/lib/clock"
 	"holdfast/internal/lib/ident"
@@ -92,7 +93,7 @@ type loopState struct {
 	lastActive map[ident.MemberID]time.Duration // when each follower was last known to be active
 	readiness  readiness
 
-	caughtUpBytes uint64 // of the entries taken with a full disk; see hasRoomFor
+	catchUp space.CatchUp // see hasRoomFor
 
 	startTerm     ident.Term // an earlier run of this member may have led in terms up to this one
 	started       time.Duration

@@ -46,7 +46,7 @@ type Space struct {
 	storeBytes  atomic.Int64               // while room is ample, it is measured only after a flush
 	entryBytes  atomic.Int64               // see space.Facts
 	exceeded    atomic.Bool                // see space.Facts.QuotaRefused
-	missed      atomic.Bool                // see space.Facts
+	cutShort    atomic.Bool                // see health.Facts
 	postponed   atomic.Int64               // see SetPostponed
 
 	wanted chan struct{} // holds a token when the flusher must check at once
@@ -79,11 +79,11 @@ func (s *Space) verdictOn(disk *space.Disk) space.Verdict {
 		RanOutOfQuota: s.small.ranOutOfQuota.Load(),
 
 		SoleVoter:   status.SoleVoter,
-		Missed:      s.missed.Load(),
 		Leading:     status.Leading,
 		Observer:    status.Observer,
 		Untrusted:   s.trust.atLeast(Wrong),
 		Dispensable: s.monitor.dispensable.Load(),
+		Needed:      s.monitor.needed.Load(),
 		TurnsAway:   state.TurnsAway,
 		LeftBehind:  state.TurnsAway && state.Fault == health.DiskFull,
 	})
@@ -130,10 +130,12 @@ func (s *Space) setSpareError(err error) {
 
 // measure asks the disk and the store for their part of the facts.
 func (s *Space) measure(m *machine.Machine) *space.Disk {
+	applied := s.shared.applied.Load().Position.Index // first, so that all that follows includes it
 	db, keys := m.DB(), m.KeyCount()
 	d := &space.Disk{
 		Reserve: int64(s.minFreeBytes), WasFull: s.Verdict().DiskFull, Floor: int64(db.LevelBytes() / 2),
 		Deletion: keys.DeletionBytes(m.Leases().Len()), Counted: keys.Counted, Covered: keys.Covered,
+		Applied: uint64(applied),
 	}
 	if s.minFreeBytes == 0 {
 		return d
@@ -170,7 +172,7 @@ func (s *Space) check(durable ident.Index) {
 		m.SetCovered()
 	}
 	m.DB().SetAside(uint64(v.SetAside))
-	if v.DiskFull && last != nil && v.SetAside > s.logged.SetAside {
+	if v.DiskFull && last != nil && last.Counted && v.SetAside > s.logged.SetAside {
 		s.entryBytes.Add(s.logged.SetAside - v.SetAside) // the keys of these entries pay for their deletion too
 	}
 	if !v.DiskFull || v.EntryBytes < s.entryBytes.Load() {

@@ -2,6 +2,7 @@ package node
 
 import (
 	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
 
 	"holdfast/internal/cluster/space"
 	"holdfast/internal/cluster/transport"
@@ -24,53 +25,69 @@ func (l *loopState) withholds(m *raftpb.Message) bool {
 	return false
 }
 
-// hasRoomFor reports whether a message may be given to raft, and counts its entries; see space.Entries.
+// hasRoomFor reports whether a message may be given to raft, and counts its entries; see space.Entries. It may remove
+// entries from the end of the message.
 func (l *loopState) hasRoomFor(m *transport.Message) bool {
 	if m.Raft.GetType() != raftpb.MsgApp {
 		return true
 	}
 	s := l.space
-	switch v := s.Verdict(); v.Entries {
-	case space.NoEntries, space.MeteredEntries:
-		if v.Entries == space.NoEntries || s.entryBytes.Add(-int64(m.Size())) <= 0 {
-			s.missed.Store(true)
-			return false
-		}
+	disk := s.disk.Load()
+	switch v := s.verdictOn(disk); v.Entries {
+	case space.NoEntries:
+		return false
+	case space.MeteredEntries:
+		return s.entryBytes.Add(-int64(m.Size())) > 0
 	case space.EntriesToCatchUp:
-		// The entries arrive faster than the disk shows their effect, so their keys are charged in advance.
-		bytes := l.caughtUpBytes + uint64(m.Size()) + uint64(keyBytesOf(m.Raft.GetEntries()))
-		if bytes > uint64(v.CatchUpBytes) {
-			return false
+		if disk != nil && disk.Applied >= uint64(l.replica.Commit()) {
+			l.catchUp.Measured(v)
 		}
-		l.caughtUpBytes = bytes
+		offered := len(m.Raft.GetEntries())
+		if offered == 0 {
+			return true
+		}
+		taken := l.entriesThatFit(m.Raft, v)
+		s.cutShort.Store(taken < offered)
+		// The leader could have sent the shorter message itself. The answer to an empty one would make it send the
+		// entries again at once.
+		m.Raft.Entries = m.Raft.Entries[:taken]
+		return taken > 0
 	case space.AllEntries:
-		l.caughtUpBytes = 0
-		s.missed.Store(false)
+		l.catchUp = space.CatchUp{}
+		s.cutShort.Store(false)
 	}
 	return true
 }
 
-// keyBytesOf returns the most disk space that the puts in these entries need apart from their values. Each may create a
-// key, which takes about as much as its deletion, and has room for that set aside.
-func keyBytesOf(entries []*raftpb.Entry) int64 {
-	var keys machine.KeySizes
-	var entry command.Entry
-	for _, e := range entries {
-		if entry.Decode(e.GetData()) != nil {
-			continue // it has no commands, or the machine reports it
-		}
-		for _, c := range entry.Commands {
-			switch c.Kind {
-			case command.KindPut:
-				put, _, _ := command.DecodePut(c.Payload)
-				addPuts(&keys, []command.Op{{Put: &put}})
-			case command.KindTxn:
-				txn, _, _ := command.DecodeTxn(c.Payload)
-				addPuts(&keys, []command.Op{{Txn: &txn}})
-			}
+// entriesThatFit charges the entries of an append message up to the first that does not fit, and returns their number.
+func (l *loopState) entriesThatFit(m *raftpb.Message, v space.Verdict) int {
+	for i, e := range m.GetEntries() {
+		limited := l.catchUp.Limits(v, e.GetIndex() <= m.GetCommit())
+		if limited && !l.catchUp.Take(v, int64(proto.Size(e)), deletionBytesOf(e)) {
+			return i
 		}
 	}
-	return 2 * keys.DeletionBytes(0)
+	return len(m.GetEntries())
+}
+
+// deletionBytesOf returns the most disk space that the deletion of the keys takes that an entry puts.
+func deletionBytesOf(e *raftpb.Entry) int64 {
+	var entry command.Entry
+	if entry.Decode(e.GetData()) != nil {
+		return 0 // it has no commands, or the machine reports it
+	}
+	var keys machine.KeySizes
+	for _, c := range entry.Commands {
+		switch c.Kind {
+		case command.KindPut:
+			put, _, _ := command.DecodePut(c.Payload)
+			addPuts(&keys, []command.Op{{Put: &put}})
+		case command.KindTxn:
+			txn, _, _ := command.DecodeTxn(c.Payload)
+			addPuts(&keys, []command.Op{{Txn: &txn}})
+		}
+	}
+	return keys.DeletionBytes(0)
 }
 
 // addPuts adds the keys that ops put, in all branches, as if each had a lease.

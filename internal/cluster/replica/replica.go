@@ -187,6 +187,12 @@ func (r *Replica) Campaign() error {
 // State returns the state as of the last call of Next that found no work.
 func (r *Replica) State() State { return r.state }
 
+// Commit returns raft's commit index. Unlike State, it includes the messages that were received since the last Next.
+func (r *Replica) Commit() ident.Index {
+	s := r.raw.BasicStatus()
+	return ident.Index(s.GetCommit())
+}
+
 // Log returns the replica's log, for its writer.
 func (r *Replica) Log() *wal.Log { return r.log }
 

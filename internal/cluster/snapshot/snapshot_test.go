@@ -268,6 +268,12 @@ func TestRefusedAtTheHead(t *testing.T) {
 	if err := builder(fs, 0).Write(0, sealChunk(newer, kindHead, 0)); !errors.Is(err, ErrNewer) {
 		t.Errorf("a newer store: %v", err)
 	}
+	errTooNew := errors.New("too new")
+	refuse := BuilderOptions{CheckVersion: func(uint32) error { return errTooNew }}
+	b = NewBuilder(fs, "new", receiver, Expected{4711, 9, at}, refuse)
+	if err := b.Write(0, all[0]); !errors.Is(err, errTooNew) {
+		t.Errorf("a newer machine: %v", err)
+	}
 	if names, err := fs.List("new"); err != nil || len(names) != 0 {
 		t.Errorf("left behind: %v, %v", names, err)
 	}

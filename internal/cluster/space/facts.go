@@ -17,6 +17,7 @@
 //	P3  A member whose disk has never had room for what is set aside sets nothing aside. So an upgrade refuses no
 //	    write.
 //	P4  A member that stops taking entries raises no alarm, and takes entries during every alarm.
+//	P5  A full member catches up into the space that is set aside only while the cluster has no quorum without it.
 //
 // Use: call Decide whenever a verdict is needed. It is cheap and allocates nothing.
 package space
@@ -43,9 +44,9 @@ type Facts struct {
 	Observer    bool
 	Untrusted   bool // its data is wrong, and it waits for a repair
 	Dispensable bool // a majority has ample room without it
+	Needed      bool // no majority works without it
 	TurnsAway   bool // it wants its clients to use other members
 	LeftBehind  bool // it does so because the others have gone on without its full disk
-	Missed      bool // it has dropped entries for lack of space, and has not applied an alarm or had space since
 }
 
 // Disk is a measurement of the disk of the data directory. It is not changed once it is published.
@@ -63,6 +64,8 @@ type Disk struct {
 
 	// Expiry leaves room for what the store has yet to flush, and Floor beyond that.
 	Unflushed, Floor int64
+
+	Applied uint64 // the measurement includes the entries up to this index
 }
 
 // ReservedInodes is to the number of files what Disk.Reserve is to their size.

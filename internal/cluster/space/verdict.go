@@ -24,7 +24,7 @@ type Verdict struct {
 	Entries Entries
 	// EntryBytes bounds Facts.EntryBytes, or replaces it while the disk is not full.
 	EntryBytes      int64
-	CatchUpBytes    int64 // see EntriesToCatchUp
+	CatchUpRoom     int64 // the free space that missed entries may use; see CatchUp
 	SnapshotReserve int64 // what an arriving snapshot must leave free
 	LeftBehind      bool  // the disk is full, and the others have gone on writing without this member
 	Spent           bool  // the disk is full, and Facts.EntryBytes are used up
@@ -47,6 +47,10 @@ type Verdict struct {
 	// For Reason.
 	reserve, live, quota int64
 	quotaAlarm           bool
+
+	// For CatchUp.
+	unflushed int64
+	needed    bool
 }
 
 // Cause is what a member lacks. If it lacks several things, it is the first of them.
@@ -78,8 +82,8 @@ const (
 	MeteredEntries
 	// NoEntries follows when those are used up. The majority goes on without this member.
 	NoEntries
-	// EntriesToCatchUp is for a member that was left behind and is needed again. It may have missed more than fits. It
-	// takes entries that need at most CatchUpBytes with the deletion of their keys, so that it stays up and can vote.
+	// EntriesToCatchUp is for a full member that is not excused, until it applies an alarm. It may have missed more
+	// than fits. CatchUp limits what it takes, so that it stays up and can vote.
 	EntriesToCatchUp
 )
 
@@ -137,7 +141,7 @@ func (v *Verdict) judgeDisk(f *Facts) {
 	default:
 		v.Spare = math.MaxInt64
 	}
-	v.reserve = d.Reserve
+	v.reserve, v.unflushed = d.Reserve, d.Unflushed
 	least := d.Reserve
 	if d.WasFull || f.LogBlocked {
 		least = DiskTarget(d.Reserve)
@@ -219,7 +223,7 @@ func (v *Verdict) judgeEntries(f *Facts, excused bool) {
 		v.Entries = NoEntries
 	case excused:
 		v.Entries = MeteredEntries
-	case v.LeftBehind || v.DiskFull && f.Missed:
+	case v.DiskFull:
 		v.Entries = EntriesToCatchUp
 	}
 	if f.Observer || excused && !f.Alarmed && !f.Leading {
@@ -227,7 +231,13 @@ func (v *Verdict) judgeEntries(f *Facts, excused bool) {
 	}
 	// A short entry can delete all keys. So a member stops at once if what was set aside is gone.
 	v.EntryBytes = entrySlack + min(v.Remainder/8, v.Remainder)
-	v.CatchUpBytes = entrySlack + max(v.Remainder, 0)/2
+	if f.Untrusted { // a repair ends with a few entries that confirm it
+		v.EntryBytes = max(v.EntryBytes, entrySlack)
+	}
+	// Without a quorum nothing can be read or deleted, so the room for deletions would be of no use (P5).
+	if v.needed, v.CatchUpRoom = f.Needed, max(v.Remainder, 0); f.Needed {
+		v.CatchUpRoom = v.Remainder + v.SetAside
+	}
 	// A snapshot may use what is set aside. The member deletes nothing meanwhile, and then removes its old store. One
 	// that was left behind gets a snapshot only when it is needed, and may then use half of what it has.
 	if v.SnapshotReserve = v.reserve; v.LeftBehind {

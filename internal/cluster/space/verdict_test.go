@@ -46,7 +46,7 @@ func words(v Verdict) string {
 
 // Each row is a situation and its whole verdict.
 func TestVerdicts(t *testing.T) {
-	const full = "lacks-disk refuses-clients refuses-all offers alarm urgent"
+	const full = "lacks-disk refuses-clients refuses-all offers catches-up alarm urgent"
 	const overQuota = "lacks-quota refuses-clients refuses-all offers alarm ample"
 	same := func(*Facts) {}
 	for _, c := range []struct {
@@ -78,9 +78,9 @@ func TestVerdicts(t *testing.T) {
 			"ample expiry-115"},
 
 		{"no inodes", 500, func(f *Facts) { f.Disk.NoInodes = true },
-			"lacks-inodes refuses-clients refuses-all no-small alarm"},
+			"lacks-inodes refuses-clients refuses-all no-small catches-up alarm"},
 		{"no log segment", 500, func(f *Facts) { f.LogBlocked = true },
-			"lacks-log refuses-clients refuses-all no-small alarm"},
+			"lacks-log refuses-clients refuses-all no-small catches-up alarm"},
 		{"no log segment beside a majority", 500, func(f *Facts) { f.LogBlocked, f.Dispensable = true, true },
 			"lacks-log refuses-clients refuses-all no-small metered excused"},
 
@@ -92,12 +92,12 @@ func TestVerdicts(t *testing.T) {
 			"lacks-disk offers metered excused urgent missing-98 uncovered-98 expiry-17"},
 		{"needed again", 115, func(f *Facts) { f.TurnsAway, f.LeftBehind = true, true },
 			"lacks-disk refuses-clients refuses-all offers no-small catches-up alarm urgent missing-3"},
-		{"and healthy again", 115, func(f *Facts) { f.Missed = true },
-			"lacks-disk refuses-clients refuses-all offers catches-up alarm urgent missing-3"},
+		{"and has applied its alarm", 115, func(f *Facts) { f.Alarmed, f.OwnAlarm = true, true },
+			"lacks-disk refuses-clients refuses-all offers alarm urgent missing-3"},
 		{"a full observer", 115, func(f *Facts) { f.Observer, f.Dispensable = true, true },
 			"lacks-disk offers metered barred urgent missing-3"},
 		{"full with wrong data", 115, func(f *Facts) { f.Untrusted = true },
-			"lacks-disk refuses-clients offers barred urgent missing-3"},
+			"lacks-disk refuses-clients offers catches-up barred urgent missing-3"},
 
 		{"at the quota", 500, func(f *Facts) { f.Live = 8000 }, overQuota},
 		{"a request has not fit", 500, func(f *Facts) { f.QuotaRefused = true }, overQuota},
@@ -124,7 +124,7 @@ func TestInvariants(t *testing.T) {
 		d := f.Disk
 		flags := []*bool{
 			&d.NoInodes, &d.WasFull, &d.Counted, &d.Covered, &f.LogBlocked, &f.QuotaRefused, &f.Alarmed,
-			&f.Leading, &f.Observer, &f.Untrusted, &f.Dispensable, &f.TurnsAway, &f.LeftBehind,
+			&f.Leading, &f.Observer, &f.Untrusted, &f.Dispensable, &f.TurnsAway, &f.LeftBehind, &f.Needed,
 		}
 		for bits := range 2 << len(flags) {
 			for i, flag := range flags {
@@ -154,10 +154,12 @@ func brokenInvariant(f Facts) string {
 		return "P3, for the others"
 	case v.Entries == NoEntries && v.Alarm == AlarmNeeded, f.Alarmed && v.Entries != AllEntries:
 		return "P4"
+	case !f.Needed && v.CatchUpRoom > max(v.Remainder, 0), f.Needed && v.CatchUpRoom != d.Free:
+		return "P5"
 	case (v.Cause != None) != (v.Reason() != ""), v.Alarm == AlarmNeeded && v.Cause == None:
 		return "a lack has no reason"
-	case v.Remainder < -entrySlack && v.EntryBytes > 0:
-		return "entries are taken without room for deletions"
+	case v.Remainder < -entrySlack && (v.EntryBytes > 0) != f.Untrusted:
+		return "without room for deletions, entries are taken for a repair only"
 	}
 	return ""
 }

@@ -61,6 +61,13 @@ func (m *endpointState) diskIsFull() bool {
 	return m.fault() == health.DiskFull || m.space(false).DiskFull
 }
 
+// The member may have missed more than fits. The others then cannot free its disk, and it cannot give them a quorum.
+const adviceMemberDiskFull = "Free space on the disk of its data directory and of --wal-dir, or enlarge it. " +
+	"The member then catches up by itself, for which it may need room for a second store. " +
+	"Then check again: \"holdfast status\".\n" +
+	"If the disk cannot grow, start all other members, delete keys and compact. " +
+	"Then replace this member by an empty one, because it applies no deletions."
+
 const adviceRoomToDelete = "A large deletion can stop the member until you free {missing} on its disk, " +
 	"or enlarge it. If you cannot, delete in small parts, and compact after each."
 

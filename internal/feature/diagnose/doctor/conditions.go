@@ -83,7 +83,7 @@ var memberConditions = []Condition{
 	{"alarm-no-space", Error, "The alarm NOSPACE is active for member {member}: writes that need space are refused.",
 		adviceNoSpace},
 	{"member-disk-full", Error, "The disk of the member {name} has run out of space or inodes ({free} free).",
-		"Free space on the disk of its data directory and of --wal-dir, or enlarge it. The member then catches up by itself. Then check again: \"holdfast status\"."},
+		adviceMemberDiskFull},
 	{"member-stalled", Error, "The member {name} cannot serve: {reason}.",
 		"Check the disk of its data directory, the kernel's log and the load of the machine. The member serves again by itself when the stall ends. Then check again: \"holdfast status\"."},
 	{"no-leader", Error, "The member at {endpoint} has no leader.",
