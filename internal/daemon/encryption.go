@@ -71,7 +71,7 @@ func (m *Member) useScratch(dir *datadir.Dir) error {
 				"use a directory in memory or on an encrypted volume")
 		}
 	}
-	m.follower.Dir, m.follower.MinFree = m.fs.PathJoin(scratch, "follow"), m.scratchReserve
+	m.features.Follower.Dir, m.features.Follower.MinFree = m.fs.PathJoin(scratch, "follow"), m.scratchReserve
 	return nil
 }
 

@@ -11,7 +11,6 @@ import (
 	"holdfast/internal/api/server"
 	"holdfast/internal/daemon/wiring"
 	"holdfast/internal/feature/migrate/follow"
-	"holdfast/internal/feature/migrate/source"
 	"holdfast/internal/feature/recovery/restore"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/machine"
@@ -21,33 +20,11 @@ import (
 
 // The source is the cluster named by --follow. This cluster copies it and replays its changes until it takes over.
 
-// openFollower creates the component that replicates the cluster at --follow.
-// It gets its directory later, when the data directory is open.
-func (m *Member) openFollower() (err error) {
-	c := &m.config
-	m.follower, err = follow.New(follow.Config{
-		Source: source.Options{
-			Endpoints: c.Follow,
-			CAFile:    c.FollowCAFile, CertFile: c.FollowCertFile, KeyFile: c.FollowKeyFile,
-			Insecure: c.FollowInsecure,
-			User:     c.FollowUser, PasswordFile: c.FollowPasswordFile,
-		},
-		MaxRequestBytes: int(c.MaxRequestBytes),
-		FS:              m.fs,
-		Logger:          m.logger.Named("follow"),
-		Metrics:         m.registry,
-	})
-	if err != nil {
-		return fmt.Errorf("--follow: %w", err)
-	}
-	return nil
-}
-
 // copySource saves a snapshot of the cluster at --follow, and sets b.Fill to build the new cluster's first
 // store from it. The other members begin as learners and get this store, because two copies of a live cluster
 // would differ.
 func (m *Member) copySource(ctx context.Context, b *wiring.Bootstrap) error {
-	copied, err := m.follower.Copy(ctx, func(bytes, all int64) {
+	copied, err := m.features.Follower.Copy(ctx, func(bytes, all int64) {
 		m.startup.setStep(fmt.Sprintf("copying the source: received %s of about %s", mebibytes(uint64(bytes)), mebibytes(uint64(all))), false)
 	})
 	if err != nil {
@@ -69,9 +46,7 @@ func (m *Member) copySource(ctx context.Context, b *wiring.Bootstrap) error {
 	return nil
 }
 
-// startFollowing starts the goroutine that replicates the cluster at --follow
-// while this member leads. It warns if that flag does not match the state of
-// the cluster.
+// startFollowing warns if --follow does not match the state of the cluster, and has the first members promoted.
 func (m *Member) startFollowing() {
 	following := m.node.Following()
 	switch {
@@ -81,15 +56,9 @@ func (m *Member) startFollowing() {
 	case len(m.config.Follow) > 0 && following.State == machine.Alone && !m.bootstrapped:
 		m.logger.Warn("--follow has no effect: the data directory belongs to a cluster that does not follow a source")
 	}
-	m.follower.Attach(m.node)
 	if len(m.config.Follow) > 0 {
 		m.tasks.start(m.promoteFirstMembers)
 	}
-	m.tasks.start(func(ctx context.Context) {
-		if err := m.follower.Run(ctx); err != nil {
-			m.node.Fail(err)
-		}
-	})
 }
 
 // checkFollowTakesEffect refuses --follow for a cluster that was bootstrapped without it and was never written. It would
@@ -119,5 +88,5 @@ func (m *Member) serverNode() server.Node {
 	if len(m.config.Follow) == 0 || !m.config.FollowFront {
 		return m.node
 	}
-	return follow.NewFront(m.node, m.follower)
+	return follow.NewFront(m.node, m.features.Follower)
 }

@@ -32,9 +32,8 @@ import (
 	"holdfast/internal/cluster/survey"
 	"holdfast/internal/cluster/transport"
 	"holdfast/internal/config"
+	"holdfast/internal/daemon/features"
 	"holdfast/internal/daemon/wiring"
-	"holdfast/internal/feature/diagnose/record"
-	"holdfast/internal/feature/migrate/follow"
 	"holdfast/internal/lib/abandon"
 	"holdfast/internal/lib/clock"
 	"holdfast/internal/lib/crypt"
@@ -43,7 +42,6 @@ import (
 	"holdfast/internal/lib/metric"
 	"holdfast/internal/lib/shell"
 	"holdfast/internal/lib/tlsconf"
-	"holdfast/internal/state/machine"
 	"holdfast/internal/storage/datadir"
 	"holdfast/internal/storage/pinfs"
 )
@@ -108,15 +106,13 @@ type Member struct {
 	sockets     *sockets
 	peerPorts   *peerPorts
 	clientPorts *clientPorts
+	features    *features.Set
 
 	// start opens these parts, in this order. After a failed start, the later ones are nil.
-	keys      *crypt.Keyring // nil without --encryption-key
-	record    *record.Record
-	recording atomic.Bool // the member has caught up, so what it applies is news
-	follower  *follow.Follower
+	keys      *crypt.Keyring       // nil without --encryption-key
 	tracing   *tracing             // nil if tracing is disabled
 	transport *transport.Transport // to the other members
-	core      *wiring.Core         // everything below the server
+	core      *wiring.Core         // everything below the server and the features
 	node      *node.Node           // the node of core
 	server    *server.Server
 	services  own.Services
@@ -219,6 +215,7 @@ func newMember(c Config, o Options) *Member {
 	m.config.Derive()
 	m.config.FitMemory(memlimit.Limit())
 
+	m.features = features.New(&m.config, m.logger, m.registry)
 	m.startup = &startup{logger: m.logger}
 	m.place = &place{config: &m.config, resolver: m.env.Resolver}
 	m.certs = &certificates{
@@ -280,14 +277,14 @@ func (m *Member) prepare(ctx context.Context) (err error) {
 	if err := m.findPlace(ctx); err != nil {
 		return err
 	}
-	m.record = record.New(m.config.Name) // only now, because the list may have given the member its name
+	m.features.OpenRecord() // only now, because the list may have given the member its name
 	if err := m.findLegacyDirectory(); err != nil {
 		return err
 	}
 	if err := m.certs.loadForClients(); err != nil {
 		return err
 	}
-	if err := m.openFollower(); err != nil {
+	if err := m.features.OpenFollower(m.fs); err != nil {
 		return err
 	}
 	m.startup.setStep(openingStore, false)
@@ -308,9 +305,7 @@ func (m *Member) openCore(ctx context.Context, o Options) (err error) {
 		BeforeApply: m.env.BeforeApply,
 		Spilled:     m.env.Spilled,
 		Clock:       m.env.Clock,
-		Events:      m.record.Report,
 		Failed:      m.fail,
-		OnApplied:   []func(*machine.Pending){m.recordExpiries, m.recordDeletions},
 		Bootstrap:   func(dir *datadir.Dir) (wiring.Bootstrap, error) { return m.bootstrap(ctx, dir) },
 		Resume:      func(dir *datadir.Dir, d survey.Directory) (wiring.Bootstrap, error) { return m.enter(ctx, dir, d) },
 		Transport:   m.newTransport, AwaitKey: m.startup.awaitPlugin(ctx), Opened: m.useScratch, Canceled: ctx.Err,
@@ -318,7 +313,7 @@ func (m *Member) openCore(ctx context.Context, o Options) (err error) {
 	if m.place.list != nil {
 		options.Peers, options.ListedURL = m.place.list.List, m.place.url
 	}
-	if m.core, err = wiring.Open(&m.config, options); err != nil {
+	if m.core, err = m.features.OpenCore(options); err != nil {
 		return m.addRevisions(ctx, err)
 	}
 	if m.core.Dir().Nested() {
@@ -326,7 +321,7 @@ func (m *Member) openCore(ctx context.Context, o Options) (err error) {
 	}
 	m.watchKeys()
 	m.node = m.core.Node()
-	m.startRecord()
+	m.features.StartRecord(server.Version)
 	m.startup.setNode(m.node)
 	m.node.Peers.ExpectCalls(peerCalls...)
 	m.node.Peers.HandleCall(callReport, m.startup.refuseReport)
@@ -354,7 +349,7 @@ func (m *Member) startCore(ctx context.Context) error {
 	if err := m.clientPorts.choose(); err != nil {
 		return err
 	}
-	m.core.StartTasks()
+	m.features.StartTasks()
 	m.startFollowing()
 	return nil
 }
@@ -424,8 +419,8 @@ func (m *Member) serveClients() error {
 		Extend:         m.registerOwnServices,
 		KeepsClients:   !c.TurnClientsAway,
 		RequireVersion: m.core.Versions().Require,
-		Audit:          m.core.Audit(),
-		Record:         m.record,
+		Audit:          m.features.Audit,
+		Record:         m.features.Record,
 		Writers:        m.node.Writers,
 		Linked:         m.node.Peers.Linked,
 		Logger:         m.logger.Named("server"),
@@ -552,26 +547,18 @@ func (m *Member) Close() error {
 // shutdown closes all parts and reports whether it has finished in time. It also works after a failed start.
 func (m *Member) shutdown(failure error) (closed bool) {
 	// The record is closed after the node, so that it has the handover. If a part hangs, it must still get the stop.
-	closeRecord := sync.OnceFunc(func() {
-		if m.record != nil {
-			m.record.Close(failure)
-		}
-	})
-	defer closeRecord()
+	defer m.features.CloseRecord(failure)
 	stopped, stop := context.WithCancel(context.Background())
 	stop()
 	return abandon.Run(stopped, stopGrace, func() {
 		// Requests and tasks use the node, so they end first.
 		m.stopServing()
 		m.tasks.stop()
-		if m.follower != nil {
-			m.follower.Close()
-		}
 		// The node transfers its leadership, for which it still needs the transport.
 		if m.core != nil {
 			m.core.Stop()
 		}
-		closeRecord()
+		m.features.Close(failure)
 		if m.transport != nil {
 			m.transport.Close()
 		}

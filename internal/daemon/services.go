@@ -18,11 +18,11 @@ func (m *Member) registerOwnServices(host *server.Host) {
 		},
 		Overview: overviewapi.Options{
 			Overview:    m.overview,
-			ArchiveKeys: m.core.ArchiveEncryption,
+			ArchiveKeys: m.features.ArchiveEncryption,
 			Listed:      m.listedMembers,
 		},
-		Source:  m.follower,
-		Archive: m.core.History(),
+		Source:  m.features.Follower,
+		Archive: m.features.History(),
 		Times:   m.core.Times(),
 	})
 }

@@ -19,7 +19,6 @@ func (m *Core) fitDisk() {
 	m.diskBytes = total
 	m.o.Sizes.fit(config.DiskReserve(total))
 	m.minFree = m.config.Reserve(total)
-	m.spool = m.config.Spool(total)
 	if total > 0 && m.minFree >= total {
 		m.o.Logger.Warn("--min-free-bytes is larger than the disk of the data directory: all writes that need space are refused; "+
 			"lower it, or omit it for a default based on the disk size", zap.Uint64("min-free-bytes", m.minFree), zap.Uint64("disk-bytes", total))

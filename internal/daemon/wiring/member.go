@@ -1,6 +1,6 @@
-// Package wiring builds one member out of its parts, except the API: the data directory, the
-// store, the log, the machine, the replica, the node and the leader tasks. The embeddable member and the
-// simulator both use it, so the simulator tests the code that runs in production.
+// Package wiring builds the core of one member: the data directory, the store, the log, the machine, the replica, the
+// node and the leader tasks. Package features adds the features. The embeddable member and the simulator use both, so
+// the simulator tests the code that runs in production.
 //
 // Invariants:
 //
@@ -39,16 +39,12 @@ import (
 	"holdfast/internal/cluster/snapshot/transfer"
 	"holdfast/internal/cluster/survey"
 	"holdfast/internal/config"
-	"holdfast/internal/feature/audit/auditlog"
-	"holdfast/internal/feature/audit/auditor"
-	"holdfast/internal/feature/recovery/archiver"
 	"holdfast/internal/feature/recovery/objstore"
 	"holdfast/internal/lib/clock"
 	"holdfast/internal/lib/crypt"
 	"holdfast/internal/lib/event"
 	"holdfast/internal/lib/filelimit"
 	"holdfast/internal/lib/ident"
-	"holdfast/internal/lib/metric"
 	"holdfast/internal/lib/throttle"
 	"holdfast/internal/lib/writeback"
 	"holdfast/internal/state/machine"
@@ -75,6 +71,10 @@ type Options struct {
 	Events event.Sink
 	// OnApplied is added to node.Config.OnApplied.
 	OnApplied []func(*machine.Pending)
+
+	// Attach, if not nil, is called at the end of Open, when the node exists and does not run yet. Its error ends the
+	// start.
+	Attach func(*Core) error
 
 	// AwaitKey is datadir.KeyOptions.Retry.
 	AwaitKey func(try func(context.Context) error) error
@@ -156,13 +156,11 @@ type Core struct {
 	state   *machine.Machine
 	node    *node.Node
 	guard   *integrity.Guard
-	audit   *auditor.Auditor // nil before StartTasks
 
 	versions *leadertask.Versions
 	keeper   *peerlist.Keeper // nil without Options.Peers
 
 	minFree uint64 // disk space that must stay free, in bytes
-	spool   int64  // how many bytes may wait for the archive
 
 	diskBytes     uint64       // see DiskBytes
 	deletionBytes atomic.Int64 // see roomToRun
@@ -172,9 +170,7 @@ type Core struct {
 	marks        datadir.Marks // at the start
 	storeDamaged bool          // the store is damaged: Pebble does not compact it until a repair replaces it
 
-	archiver *archiver.Archiver // nil without --archive
-	recent   archiver.RecentChanges
-	times    revtime.Index
+	times revtime.Index
 
 	stopNode  context.CancelFunc
 	nodeDone  chan struct{} // closed when the node's Run has returned
@@ -205,9 +201,6 @@ func (m *Core) Node() *node.Node { return m.node }
 
 // Times returns the times of the revisions that this member has applied since its start.
 func (m *Core) Times() *revtime.Index { return &m.times }
-
-// Audit returns the auditor, which records callers and writes the audit file. Call it after StartTasks.
-func (m *Core) Audit() *auditor.Auditor { return m.audit }
 
 // Guard returns the integrity guard, which detects a diverged or damaged store.
 func (m *Core) Guard() *integrity.Guard { return m.guard }
@@ -295,7 +288,7 @@ func (m *Core) open() error {
 			Keep:  func(proof string) error { return stores.Locked(func() error { return dir.SetDivergence(proof) }) },
 		},
 	})
-	onApplied := []func(*machine.Pending){m.times.OnApplied, m.recent.OnApplied, m.noteDeletionBytes}
+	onApplied := []func(*machine.Pending){m.times.OnApplied, m.noteDeletionBytes}
 	m.node = node.New(node.Config{
 		Settings:        *c,
 		Identity:        id,
@@ -330,9 +323,8 @@ func (m *Core) open() error {
 			m.o.Logger.Named("peers"))
 	}
 	m.debt.setSource(m.node.Debt)
-	archived := archiver.NewMetrics(m.o.Registerer)
-	if c.Archive != "" {
-		if m.archiver, err = m.newArchiver(archived); err != nil {
+	if m.o.Attach != nil {
+		if err := m.o.Attach(m); err != nil {
 			return err
 		}
 	}
@@ -535,26 +527,24 @@ func (m *Core) initialCheck(ctx context.Context) error {
 	return nil
 }
 
-func (m *Core) auditConfig() auditor.Config {
-	c, how := m.config, m.config.AuditRotation()
-	return auditor.Config{Node: m.node, Versions: m.versions, Logger: m.o.Logger.Named("audit"), Clock: m.o.Clock, File: c.AuditLog, Required: c.AuditRequired,
-		SkipUsers: c.AuditSkipUser, SkipPrefixes: c.AuditSkipPrefix, Options: auditlog.Options{MaxBytes: int64(how.MaxSize) << 20,
-			MaxAge: time.Duration(how.MaxAge) * 24 * time.Hour, MaxBackups: how.MaxBackups, LocalTime: how.LocalTime, Compress: how.Compress}}
-}
-
 // Versions returns the tracker of the machine versions of the cluster and its members.
 func (m *Core) Versions() *leadertask.Versions { return m.versions }
 
-// StartTasks starts the leader's periodic tasks and publishes the member's name and client URLs. Call
-// it after Start. Stop ends it.
-func (m *Core) StartTasks() {
+// Task is the background work of a feature.
+type Task struct {
+	// Prepare, if not nil, is called before Run. It comes after the cluster has its machine version, and before the
+	// member is published.
+	Prepare func(context.Context)
+	// Run works until its context ends. An error stops the member.
+	Run func(context.Context) error
+}
+
+// StartTasks starts the leader's periodic tasks and those of the features, and publishes the member's name and client
+// URLs. Call it after Start. Stop ends it.
+func (m *Core) StartTasks(features ...Task) {
 	ctx, cancel := context.WithCancel(context.Background())
 	m.stopTasks = cancel
 	c, n, t := m.config, m.node, m.Tasks()
-	m.audit = auditor.New(m.auditConfig())
-	metric.Collect(m.o.Registerer, func(r metric.Report) {
-		r.Gauge("holdfast_audit_failing", "Whether this member cannot write its audit file: 1 or 0.", metric.Bool(m.audit.Failing()))
-	})
 	failIf := func(err error) {
 		if err != nil {
 			n.Fail(err)
@@ -566,11 +556,15 @@ func (m *Core) StartTasks() {
 	m.tasks.Go(func() { t.KeepAlarms(ctx, n.AlarmCheck, m.guard, &leadertask.SpaceAlarm{Node: n}) })
 	m.tasks.Go(func() { t.Compact(ctx, period, revisions) })
 	m.tasks.Go(func() {
-		// Both must finish before clients are served, and serving waits for publish.
+		// These must finish before clients are served, and serving waits for publish.
 		m.versions.Begin(ctx)
-		m.audit.Register(ctx)
+		for _, task := range features {
+			if task.Prepare != nil {
+				task.Prepare(ctx)
+				m.tasks.Go(func() { failIf(task.Run(ctx)) })
+			}
+		}
 		m.tasks.Go(func() { m.versions.Run(ctx) })
-		m.tasks.Go(func() { m.audit.Run(ctx) })
 		m.publish(ctx)
 	})
 	if c.AutoPromoteLearners {
@@ -586,8 +580,10 @@ func (m *Core) StartTasks() {
 	if c.CompactHashCheckTime > 0 && c.Enabled(config.CompactHashCheck) {
 		m.tasks.Go(func() { t.CompareCompactions(ctx, m.guard, c.CompactHashCheckTime) })
 	}
-	if m.archiver != nil {
-		m.tasks.Go(func() { failIf(m.archiver.Run(ctx)) })
+	for _, task := range features {
+		if task.Prepare == nil {
+			m.tasks.Go(func() { failIf(task.Run(ctx)) })
+		}
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 	"holdfast/internal/cluster/survey"
 	"holdfast/internal/config"
 	"holdfast/internal/feature/recovery/archive"
+	"holdfast/internal/feature/recovery/objstore"
 	"holdfast/internal/feature/recovery/takeover"
 	"holdfast/internal/lib/clock"
 	"holdfast/internal/lib/ident"
@@ -101,7 +102,7 @@ func (s *Stopped) Examine(ctx context.Context, network survey.Network) (f takeov
 func (m *Core) archivedRevision(ctx context.Context, timeout time.Duration) (highest ident.Revision, err error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	place, err := m.openArchive()
+	place, err := m.OpenArchive()
 	if err != nil {
 		return 0, err
 	}
@@ -149,4 +150,12 @@ func (s *Stopped) Cancel() (found bool, err error) {
 		return false, errRecoveryBegun
 	}
 	return true, dir.EndRecoveryPlan()
+}
+
+// OpenArchive opens the location of --archive.
+func (m *Core) OpenArchive() (objstore.Store, error) {
+	if m.o.ObjectStore != nil {
+		return m.o.ObjectStore(m.config.Archive), nil
+	}
+	return objstore.Open(m.o.FS, m.config.Archive)
 }

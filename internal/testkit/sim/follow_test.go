@@ -22,6 +22,7 @@ import (
 
 	"holdfast/internal/api/server"
 	"holdfast/internal/config"
+	"holdfast/internal/daemon/features"
 	"holdfast/internal/daemon/wiring"
 	"holdfast/internal/feature/migrate/follow"
 	sourceclient "holdfast/internal/feature/migrate/source"
@@ -68,14 +69,18 @@ func newOrigin(t *testing.T, seed uint64) *origin {
 	c := config.Default("holdfast")
 	c.DataDir = "/data"
 	c.BlockCacheBytes, c.CacheBytes = 1<<20, 1<<20
-	m, err := wiring.Open(&c, wiring.Options{FS: vfs.NewMem(), Logger: zap.NewNop(), Registerer: prometheus.NewRegistry(), ManualCompactions: true})
+	logger, registry := zap.NewNop(), prometheus.NewRegistry()
+	set := features.New(&c, logger, registry)
+	m, err := set.OpenCore(wiring.Options{
+		FS: vfs.NewMem(), Logger: logger, Registerer: registry, ManualCompactions: true,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
 	if err := m.Start(context.Background(), func(err error) { t.Error(err) }); err != nil {
 		t.Fatal(err)
 	}
-	m.StartTasks()
+	set.StartTasks()
 	s := server.New(m.Node(), server.Options{Extend: ownServices(m),
 		Writers: m.Node().Writers, Fail: m.Node().Fail, MinLeaseTTL: 1,
 		RequireVersion: m.Versions().Require, Settings: config.Config{ElectionTimeout: c.ElectionTimeout}})

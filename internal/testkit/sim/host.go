@@ -22,6 +22,7 @@ import (
 	"holdfast/internal/cluster/survey"
 	"holdfast/internal/cluster/transport"
 	"holdfast/internal/config"
+	"holdfast/internal/daemon/features"
 	"holdfast/internal/daemon/wiring"
 	"holdfast/internal/lib/crypt"
 	"holdfast/internal/lib/ident"
@@ -293,7 +294,8 @@ func (l *life) run(c *config.Config) {
 	if w.o.Listed {
 		l.followList(c, &o)
 	}
-	m, err := wiring.Open(c, o)
+	set := features.New(c, logger, o.Registerer)
+	m, err := set.OpenCore(o)
 	if err != nil {
 		l.fail(fmt.Errorf("open: %w", err))
 		return
@@ -315,7 +317,7 @@ func (l *life) run(c *config.Config) {
 		}
 		return
 	}
-	m.StartTasks()
+	set.StartTasks()
 	if m.AwaitFirstContact(l.ctx) != nil {
 		return
 	}

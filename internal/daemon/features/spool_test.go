@@ -1,4 +1,4 @@
-package wiring
+package features
 
 import (
 	"bytes"
@@ -11,7 +11,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 
+	"holdfast/internal/cluster/node/nodetest"
 	"holdfast/internal/config"
+	"holdfast/internal/daemon/wiring"
 	"holdfast/internal/lib/crypt/crypttest"
 )
 
@@ -19,18 +21,23 @@ import (
 func TestSpoolIsEncrypted(t *testing.T) {
 	c, content := config.Default("holdfast"), []byte("a secret that waits")
 	c.DataDir, c.Archive = t.TempDir(), t.TempDir()
-	m, err := Open(&c, Options{FS: vfs.Default, Logger: zap.NewNop(), Registerer: prometheus.NewRegistry(), Keys: crypttest.Keyring(t), Sizes: Sizes{SegmentBytes: 8192}})
-	must(t, err)
+	logger, registry := zap.NewNop(), prometheus.NewRegistry()
+	s := New(&c, logger, registry)
+	m, err := s.OpenCore(wiring.Options{
+		FS: vfs.Default, Logger: logger, Registerer: registry,
+		Keys: crypttest.Keyring(t), Sizes: wiring.Sizes{SegmentBytes: 8192},
+	})
+	nodetest.Check(t, err)
 	defer m.Close(false)
-	spool, path := m.archiver.Spool, filepath.Join(m.dir.SpoolDir(), "line", "file")
-	must(t, spool.Put(t.Context(), "line/file", content))
+	spool, path := s.archiver.Spool, filepath.Join(m.Dir().SpoolDir(), "line", "file")
+	nodetest.Check(t, spool.Put(t.Context(), "line/file", content))
 	listed, err := spool.List(t.Context(), "line", "")
-	must(t, err)
+	nodetest.Check(t, err)
 	if got, err := spool.Read(t.Context(), "line/file", 0, int(listed[0].Size)); err != nil || !bytes.Equal(got, content) {
 		t.Errorf("the spool returns %q, %v", got, err)
 	}
 	stored, err := os.ReadFile(path)
-	must(t, err)
+	nodetest.Check(t, err)
 	if info, _ := os.Stat(path); bytes.Contains(stored, []byte("secret")) || info.Mode() != fs.FileMode(0o600) {
 		t.Errorf("the file has the mode %v and %q", info.Mode(), stored)
 	}
