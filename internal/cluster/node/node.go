@@ -17,7 +17,10 @@
 //
 // The goroutines are connected by queues. The bounds of the proposal queue and raft's own limits
 // bound these queues too. Messages of other members have bounds of their own. Ticks come first,
-// then the messages that prevent an election, then data and commands.
+// then the messages that prevent an election, then data and commands. ARCHITECTURE.md has a picture.
+//
+// No part holds the Node: assemble.go gives each part what it needs. The packages proposal, maintenance and
+// snapshot/transfer are such parts too.
 //
 // # The outcome of a command
 //
