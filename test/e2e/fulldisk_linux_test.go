@@ -102,7 +102,8 @@ func TestFullDiskAfterOthersTookItIntegration(t *testing.T) {
 // has room for the keys that it has missed, but not for their deletion. It must take them, from the log or from a
 // snapshot. After a deletion of all keys, the second guarantee must hold for it.
 func TestFullDiskOfASmallerMemberIntegration(t *testing.T) {
-	for name, kept := range map[string]string{"log": "5000", "snapshot": "1"} {
+	// The smaller member misses about 90 entries, and the other one only a few.
+	for name, kept := range map[string]string{"log": "5000", "snapshot": "60"} {
 		t.Run(name, func(t *testing.T) {
 			c := startOnVolumes(t, fullDiskCase{"ext4", 3}, false, "--snapshot-catchup-entries="+kept)
 			other, small := c.Members[1], c.Members[2]
