@@ -54,7 +54,7 @@ func (m *model) greet(w *world, p, q place) {
 	if outcomes[0].records && outcomes[1].records {
 		w.links[p] |= only(q)
 		w.links[q] |= only(p)
-		m.ends = m.ends || m.takesRestoredForOriginal(&caller, &callee) || m.takesRestoredForOriginal(&callee, &caller)
+		m.ends = m.ends || m.takesForOriginal(&caller, &callee) || m.takesForOriginal(&callee, &caller)
 	}
 	m.conclude(w, q, p, outcomes[1])
 	m.conclude(w, p, q, outcomes[0])

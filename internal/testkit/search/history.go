@@ -33,9 +33,6 @@ type history struct {
 	// For byRecovery: the survivor's lineage, and the directories that the survivor of the first recovery knew.
 	before  historyID
 	origins [places]meetings
-	// blank says that the survivor was a founder without writes. Every bootstrap of the list begins with that state,
-	// so the founder belongs to each one whose members it has met.
-	blank bool
 }
 
 // begin returns the history that begins now at a host.
@@ -46,7 +43,6 @@ func (m *model) begin(w *world, h *host, why cause) historyID {
 		begun.parent = h.history
 	}
 	if why == byRecovery {
-		begun.blank = !h.hasWrites() || m.history(h.lineage).blank
 		if begun.before, begun.origins = h.lineage, m.history(h.lineage).origins; h.lineage == 0 {
 			begun.origins = h.met
 			begun.origins[h.at].add(h.serial, h.number)
@@ -96,15 +92,10 @@ func (m *model) mustYield(h, newer *host) bool {
 	case h.lineage != 0:
 		return m.replaces(newer.lineage, h.lineage)
 	}
-	return m.knowsOrigin(h, met, newer.lineage) && (h.index == 0 || m.replaces(newer.lineage, h.history))
-}
-
-// knowsOrigin reports whether the directory of h, or one in met, was known to the first survivor of a lineage.
-func (m *model) knowsOrigin(h *host, met [places]meetings, lineage historyID) bool {
 	met[h.at].add(h.serial, h.number)
-	for p, origins := range m.history(lineage).origins {
+	for p, origins := range m.history(newer.lineage).origins {
 		if met[p].overlap(origins) {
-			return true
+			return h.index == 0 || m.replaces(newer.lineage, h.history)
 		}
 	}
 	return false

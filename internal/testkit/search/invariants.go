@@ -66,12 +66,13 @@ func seenBy(peer *host, hosts []*host) (all []*host) {
 	return all
 }
 
-// takesRestoredForOriginal reports whether a member that accepts a peer makes a mistake that it cannot notice. That is
-// a limit which the manual states: a snapshot gives the peer an id of the member's own history, and the member has
-// never met that id. Only a founder in its bootstrap knows that it did not begin with a snapshot.
-func (m *model) takesRestoredForOriginal(h, peer *host) bool {
-	neverMet := h.met[peer.at].directoryOf(peer.serial) == 0 && !h.beganEmpty
-	return peer.wasRestored && h.has(peer) && neverMet && m.line(h.history) != m.line(peer.history)
+// takesForOriginal reports whether a member that accepts a peer makes a mistake that it cannot notice. That is a limit
+// which the manual states: a snapshot or a second bootstrap gives the peer the id of a founder of the member's own
+// history, and the member has never met that founder. Only during its own bootstrap does it recognise a snapshot.
+func (m *model) takesForOriginal(h, peer *host) bool {
+	neverMet := peer.serial == founder && h.has(peer) && h.met[peer.at].founder == 0
+	recognises := h.beganEmpty && peer.wasRestored
+	return neverMet && !recognises && m.line(h.history) != m.line(peer.history)
 }
 
 func isForcing(h *host) bool { return !runs(h) && (h.force || h.plan.voters != 0 && !h.plan.begun) }
@@ -245,8 +246,6 @@ func (m *model) judgeReplacement(h *host, by historyID, peers []*host) string {
 		return ""
 	case h.lineage != 0:
 		return "V7: a recovery stops another one"
-	case m.history(by).blank && !h.restored && m.knowsOrigin(h, h.met, by):
-		return ""
 	case h.wasRestored:
 		return "V5: a recovery stops a restored cluster that it has not replaced"
 	}
