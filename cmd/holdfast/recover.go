@@ -139,8 +139,7 @@ func printProposal(out io.Writer, p *takeover.Proposal) {
 	}
 	fmt.Fprintf(out, "\nThe cluster continues at revision %d or above, with %s. Watchers must list again.\n",
 		p.Plan.To, shell.Count(len(p.Voters), "voter"))
-	fmt.Fprintf(out, "The revision depends on the clock of this machine, which shows %s UTC.\n",
-		p.Now.UTC().Format(time.DateTime))
+	fmt.Fprintf(out, "The clock of this machine must be right. It shows %s UTC.\n", p.Now.UTC().Format(time.DateTime))
 	list("Voters", p.Voters)
 	list("Return as observers", p.Observers)
 	list("Removed, not listed", p.Unlisted)
