@@ -1871,6 +1871,7 @@ type LeaseSummary struct {
 	Seconds       int64                  `protobuf:"varint,3,opt,name=seconds,proto3" json:"seconds,omitempty"`                // remaining TTL
 	Keys          [][]byte               `protobuf:"bytes,4,rep,name=keys,proto3" json:"keys,omitempty"`                       // at most 5, those that contain the text first; fewer if the response has 1 MiB of keys
 	AllKeys       int64                  `protobuf:"varint,5,opt,name=all_keys,json=allKeys,proto3" json:"all_keys,omitempty"` // how many keys it has
+	Owner         string                 `protobuf:"bytes,6,opt,name=owner,proto3" json:"owner,omitempty"`                     // the tenant that has granted it; empty for other leases
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1938,6 +1939,13 @@ func (x *LeaseSummary) GetAllKeys() int64 {
 		return x.AllKeys
 	}
 	return 0
+}
+
+func (x *LeaseSummary) GetOwner() string {
+	if x != nil {
+		return x.Owner
+	}
+	return ""
 }
 
 type EventsRequest struct {
@@ -3017,13 +3025,14 @@ const file_internal_holdfastpb_browse_proto_rawDesc = "" +
 	"\x0eLeasesResponse\x123\n" +
 	"\x06header\x18\x01 \x01(\v2\x1b.holdfast.v1.ResponseHeaderR\x06header\x121\n" +
 	"\x06leases\x18\x02 \x03(\v2\x19.holdfast.v1.LeaseSummaryR\x06leases\x12\x10\n" +
-	"\x03all\x18\x03 \x01(\x03R\x03all\"y\n" +
+	"\x03all\x18\x03 \x01(\x03R\x03all\"\x8f\x01\n" +
 	"\fLeaseSummary\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x03R\x02id\x12\x10\n" +
 	"\x03ttl\x18\x02 \x01(\x03R\x03ttl\x12\x18\n" +
 	"\aseconds\x18\x03 \x01(\x03R\aseconds\x12\x12\n" +
 	"\x04keys\x18\x04 \x03(\fR\x04keys\x12\x19\n" +
-	"\ball_keys\x18\x05 \x01(\x03R\aallKeys\"o\n" +
+	"\ball_keys\x18\x05 \x01(\x03R\aallKeys\x12\x14\n" +
+	"\x05owner\x18\x06 \x01(\tR\x05owner\"o\n" +
 	"\rEventsRequest\x12\x14\n" +
 	"\x05since\x18\x01 \x01(\x03R\x05since\x12\x14\n" +
 	"\x05until\x18\x02 \x01(\x03R\x05until\x12\x14\n" +

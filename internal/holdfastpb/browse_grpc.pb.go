@@ -63,6 +63,7 @@ type BrowseClient interface {
 	// Queues returns the locks and elections, with their holders and waiters.
 	Queues(ctx context.Context, in *QueuesRequest, opts ...grpc.CallOption) (*QueuesResponse, error)
 	// Leases returns one page of the leases. A caller who may not read all keys gets the leases of the keys that it may read.
+	// Only the owner and the role root get a lease of a tenant.
 	Leases(ctx context.Context, in *LeasesRequest, opts ...grpc.CallOption) (*LeasesResponse, error)
 	// Can says whether a user may read or write keys, and by which roles. The root role may ask about any user, and others only
 	// about themselves.
@@ -233,6 +234,7 @@ type BrowseServer interface {
 	// Queues returns the locks and elections, with their holders and waiters.
 	Queues(context.Context, *QueuesRequest) (*QueuesResponse, error)
 	// Leases returns one page of the leases. A caller who may not read all keys gets the leases of the keys that it may read.
+	// Only the owner and the role root get a lease of a tenant.
 	Leases(context.Context, *LeasesRequest) (*LeasesResponse, error)
 	// Can says whether a user may read or write keys, and by which roles. The root role may ask about any user, and others only
 	// about themselves.

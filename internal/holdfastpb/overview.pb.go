@@ -547,9 +547,11 @@ type MemberDetails struct {
 	History               *MemberHistory         `protobuf:"bytes,25,opt,name=history,proto3" json:"history,omitempty"`                                     // releases up to 0.6.0 leave it out
 	// The voters of the configuration that it has applied. The outgoing ones are the other half of a joint configuration.
 	// Releases up to 0.6.0 tell neither.
-	Voters         []uint64 `protobuf:"varint,6,rep,packed,name=voters,proto3" json:"voters,omitempty"`
-	OutgoingVoters []uint64 `protobuf:"varint,7,rep,packed,name=outgoing_voters,json=outgoingVoters,proto3" json:"outgoing_voters,omitempty"`
-	BackupTimes    []int64  `protobuf:"varint,40,rep,packed,name=backup_times,json=backupTimes,proto3" json:"backup_times,omitempty"` // of the last backups that were confirmed to it, in seconds since 1970
+	Voters         []uint64         `protobuf:"varint,6,rep,packed,name=voters,proto3" json:"voters,omitempty"`
+	OutgoingVoters []uint64         `protobuf:"varint,7,rep,packed,name=outgoing_voters,json=outgoingVoters,proto3" json:"outgoing_voters,omitempty"`
+	BackupTimes    []int64          `protobuf:"varint,40,rep,packed,name=backup_times,json=backupTimes,proto3" json:"backup_times,omitempty"`  // of the last backups that were confirmed to it, in seconds since 1970
+	Tenants        int64            `protobuf:"varint,50,opt,name=tenants,proto3" json:"tenants,omitempty"`                                    // how many the cluster has
+	TenantWarnings []*TenantWarning `protobuf:"bytes,51,rep,name=tenant_warnings,json=tenantWarnings,proto3" json:"tenant_warnings,omitempty"` // by tenant; those about watches differ between members
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -685,6 +687,20 @@ func (x *MemberDetails) GetOutgoingVoters() []uint64 {
 func (x *MemberDetails) GetBackupTimes() []int64 {
 	if x != nil {
 		return x.BackupTimes
+	}
+	return nil
+}
+
+func (x *MemberDetails) GetTenants() int64 {
+	if x != nil {
+		return x.Tenants
+	}
+	return 0
+}
+
+func (x *MemberDetails) GetTenantWarnings() []*TenantWarning {
+	if x != nil {
+		return x.TenantWarnings
 	}
 	return nil
 }
@@ -1111,7 +1127,7 @@ var File_internal_holdfastpb_overview_proto protoreflect.FileDescriptor
 
 const file_internal_holdfastpb_overview_proto_rawDesc = "" +
 	"\n" +
-	"\"internal/holdfastpb/overview.proto\x12\vholdfast.v1\x1a internal/holdfastpb/browse.proto\x1a!internal/holdfastpb/cluster.proto\"S\n" +
+	"\"internal/holdfastpb/overview.proto\x12\vholdfast.v1\x1a internal/holdfastpb/browse.proto\x1a!internal/holdfastpb/cluster.proto\x1a!internal/holdfastpb/tenants.proto\"S\n" +
 	"\x0fOverviewRequest\x12\x1f\n" +
 	"\vonly_listed\x18\x01 \x01(\bR\n" +
 	"onlyListed\x12\x1f\n" +
@@ -1159,7 +1175,7 @@ const file_internal_holdfastpb_overview_proto_rawDesc = "" +
 	"\ametrics\x18\x06 \x01(\tR\ametrics\x12\x18\n" +
 	"\aunready\x18\a \x03(\tR\aunready\x12\x18\n" +
 	"\arelease\x18\b \x01(\tR\arelease\x124\n" +
-	"\adetails\x18\t \x01(\v2\x1a.holdfast.v1.MemberDetailsR\adetails\"\xcf\x04\n" +
+	"\adetails\x18\t \x01(\v2\x1a.holdfast.v1.MemberDetailsR\adetails\"\xae\x05\n" +
 	"\rMemberDetails\x12\x1d\n" +
 	"\n" +
 	"last_index\x18\x01 \x01(\x04R\tlastIndex\x12\x1b\n" +
@@ -1180,7 +1196,9 @@ const file_internal_holdfastpb_overview_proto_rawDesc = "" +
 	"\ahistory\x18\x19 \x01(\v2\x1a.holdfast.v1.MemberHistoryR\ahistory\x12\x16\n" +
 	"\x06voters\x18\x06 \x03(\x04R\x06voters\x12'\n" +
 	"\x0foutgoing_voters\x18\a \x03(\x04R\x0eoutgoingVoters\x12!\n" +
-	"\fbackup_times\x18( \x03(\x03R\vbackupTimes\"\xf3\x01\n" +
+	"\fbackup_times\x18( \x03(\x03R\vbackupTimes\x12\x18\n" +
+	"\atenants\x182 \x01(\x03R\atenants\x12C\n" +
+	"\x0ftenant_warnings\x183 \x03(\v2\x1a.holdfast.v1.TenantWarningR\x0etenantWarnings\"\xf3\x01\n" +
 	"\rMemberHistory\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\x125\n" +
 	"\x03met\x18\x02 \x03(\v2#.holdfast.v1.MemberHistory.MetEntryR\x03met\x12\x1e\n" +
@@ -1258,6 +1276,7 @@ var file_internal_holdfastpb_overview_proto_goTypes = []any{
 	(*ResponseHeader)(nil),          // 14: holdfast.v1.ResponseHeader
 	(*EventsResponse)(nil),          // 15: holdfast.v1.EventsResponse
 	(*Member)(nil),                  // 16: holdfast.v1.Member
+	(*TenantWarning)(nil),           // 17: holdfast.v1.TenantWarning
 }
 var file_internal_holdfastpb_overview_proto_depIdxs = []int32{
 	14, // 0: holdfast.v1.OverviewResponse.header:type_name -> holdfast.v1.ResponseHeader
@@ -1271,19 +1290,20 @@ var file_internal_holdfastpb_overview_proto_depIdxs = []int32{
 	8,  // 8: holdfast.v1.MemberDetails.certificates:type_name -> holdfast.v1.MemberCertificate
 	9,  // 9: holdfast.v1.MemberDetails.keys:type_name -> holdfast.v1.MemberKeys
 	7,  // 10: holdfast.v1.MemberDetails.history:type_name -> holdfast.v1.MemberHistory
-	13, // 11: holdfast.v1.MemberHistory.met:type_name -> holdfast.v1.MemberHistory.MetEntry
-	12, // 12: holdfast.v1.ArchiveKeysResponse.lines:type_name -> holdfast.v1.LineKeys
-	0,  // 13: holdfast.v1.Overview.Get:input_type -> holdfast.v1.OverviewRequest
-	1,  // 14: holdfast.v1.Overview.GetWithoutQuorum:input_type -> holdfast.v1.OverviewPasswordRequest
-	10, // 15: holdfast.v1.Overview.ArchiveKeys:input_type -> holdfast.v1.ArchiveKeysRequest
-	2,  // 16: holdfast.v1.Overview.Get:output_type -> holdfast.v1.OverviewResponse
-	2,  // 17: holdfast.v1.Overview.GetWithoutQuorum:output_type -> holdfast.v1.OverviewResponse
-	11, // 18: holdfast.v1.Overview.ArchiveKeys:output_type -> holdfast.v1.ArchiveKeysResponse
-	16, // [16:19] is the sub-list for method output_type
-	13, // [13:16] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	17, // 11: holdfast.v1.MemberDetails.tenant_warnings:type_name -> holdfast.v1.TenantWarning
+	13, // 12: holdfast.v1.MemberHistory.met:type_name -> holdfast.v1.MemberHistory.MetEntry
+	12, // 13: holdfast.v1.ArchiveKeysResponse.lines:type_name -> holdfast.v1.LineKeys
+	0,  // 14: holdfast.v1.Overview.Get:input_type -> holdfast.v1.OverviewRequest
+	1,  // 15: holdfast.v1.Overview.GetWithoutQuorum:input_type -> holdfast.v1.OverviewPasswordRequest
+	10, // 16: holdfast.v1.Overview.ArchiveKeys:input_type -> holdfast.v1.ArchiveKeysRequest
+	2,  // 17: holdfast.v1.Overview.Get:output_type -> holdfast.v1.OverviewResponse
+	2,  // 18: holdfast.v1.Overview.GetWithoutQuorum:output_type -> holdfast.v1.OverviewResponse
+	11, // 19: holdfast.v1.Overview.ArchiveKeys:output_type -> holdfast.v1.ArchiveKeysResponse
+	17, // [17:20] is the sub-list for method output_type
+	14, // [14:17] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_internal_holdfastpb_overview_proto_init() }
@@ -1293,6 +1313,7 @@ func file_internal_holdfastpb_overview_proto_init() {
 	}
 	file_internal_holdfastpb_browse_proto_init()
 	file_internal_holdfastpb_cluster_proto_init()
+	file_internal_holdfastpb_tenants_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
