@@ -76,7 +76,7 @@ func (TenantAddResponse_Outcome) EnumDescriptor() ([]byte, []int) {
 // in Set. Responses have all fields.
 type TenantLimits struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Size          *int64                 `protobuf:"varint,1,opt,name=size,proto3,oneof" json:"size,omitempty"`       // bytes of the live keys and values under the prefix
+	Size          *int64                 `protobuf:"varint,1,opt,name=size,proto3,oneof" json:"size,omitempty"`       // bytes of the live keys and values under the prefix, as the quota counts them
 	Rate          *int64                 `protobuf:"varint,2,opt,name=rate,proto3,oneof" json:"rate,omitempty"`       // bytes of keys and values that are put under the prefix in a second, on average
 	Leases        *int64                 `protobuf:"varint,3,opt,name=leases,proto3,oneof" json:"leases,omitempty"`   // that the tenant owns
 	Watches       *int64                 `protobuf:"varint,4,opt,name=watches,proto3,oneof" json:"watches,omitempty"` // of the user, at each member
@@ -239,7 +239,7 @@ type TenantUsage struct {
 	Size          int64                  `protobuf:"varint,1,opt,name=size,proto3" json:"size,omitempty"`
 	Counting      bool                   `protobuf:"varint,2,opt,name=counting,proto3" json:"counting,omitempty"`                    // the member is counting the keys; size is then 0, and nothing is refused for it
 	Rate          int64                  `protobuf:"varint,3,opt,name=rate,proto3" json:"rate,omitempty"`                            // bytes a second, averaged over about a minute
-	BurstUsed     int64                  `protobuf:"varint,4,opt,name=burst_used,json=burstUsed,proto3" json:"burst_used,omitempty"` // bytes that were put beyond the rate; puts are refused while this exceeds burst
+	BurstUsed     int64                  `protobuf:"varint,4,opt,name=burst_used,json=burstUsed,proto3" json:"burst_used,omitempty"` // bytes that were put beyond the rate; a put that would take it above burst is refused
 	Burst         int64                  `protobuf:"varint,5,opt,name=burst,proto3" json:"burst,omitempty"`
 	Leases        int64                  `protobuf:"varint,6,opt,name=leases,proto3" json:"leases,omitempty"`
 	Watches       int64                  `protobuf:"varint,7,opt,name=watches,proto3" json:"watches,omitempty"` // the most at one member, of the members that answer

@@ -46,8 +46,8 @@ type TenantsClient interface {
 	// List returns tenants with their usage, after a linearizable read. The role root gets all. Another user gets only
 	// its own tenant, if it is one.
 	List(ctx context.Context, in *TenantListRequest, opts ...grpc.CallOption) (*TenantListResponse, error)
-	// Remove deletes a tenant with its user and role, and ends its logins, watches and leases. It answers NOT_FOUND if
-	// there is no such tenant.
+	// Remove deletes a tenant with its user, and ends its logins, watches and leases. It also deletes the role, unless
+	// another user has it. It answers NOT_FOUND if there is no such tenant.
 	Remove(ctx context.Context, in *TenantRemoveRequest, opts ...grpc.CallOption) (*TenantRemoveResponse, error)
 }
 
@@ -118,8 +118,8 @@ type TenantsServer interface {
 	// List returns tenants with their usage, after a linearizable read. The role root gets all. Another user gets only
 	// its own tenant, if it is one.
 	List(context.Context, *TenantListRequest) (*TenantListResponse, error)
-	// Remove deletes a tenant with its user and role, and ends its logins, watches and leases. It answers NOT_FOUND if
-	// there is no such tenant.
+	// Remove deletes a tenant with its user, and ends its logins, watches and leases. It also deletes the role, unless
+	// another user has it. It answers NOT_FOUND if there is no such tenant.
 	Remove(context.Context, *TenantRemoveRequest) (*TenantRemoveResponse, error)
 	mustEmbedUnimplementedTenantsServer()
 }

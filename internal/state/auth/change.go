@@ -116,7 +116,7 @@ func (s *Store) addUser(c *command.AuthChange) error {
 	return nil
 }
 
-// deleteUser deletes a user and its tokens. root must stay while authentication is enabled.
+// deleteUser deletes a user, its tokens and its tenant. root must stay while authentication is enabled.
 func (s *Store) deleteUser(name string) error {
 	if s.Current().enabled && name == Root {
 		return ErrInvalidManagement
@@ -127,6 +127,7 @@ func (s *Store) deleteUser(name string) error {
 	delete(s.editable().users, name)
 	s.w.DeleteAuth(userKey(name))
 	s.deleteUserTokens(name)
+	s.dropTenant(name)
 	s.bumpRevision()
 	return nil
 }

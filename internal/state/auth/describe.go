@@ -3,7 +3,7 @@ package auth
 import "fmt"
 
 // Describe returns a line that describes a stored auth record, for dumps. The second byte of the key says whether it is
-// a user, a role, a token or the enabled flag. It shows no password hashes, and only a part of a token's id.
+// a user, a role, a tenant, a token or the enabled flag. It shows no password hashes, and only a part of a token's id.
 func Describe(key, value []byte) string {
 	if len(key) >= 3 {
 		name := string(key[2 : len(key)-1])
@@ -27,6 +27,12 @@ func Describe(key, value []byte) string {
 					from, end := p.Interval.Wire()
 					text += fmt.Sprintf(", type %d on %q to %q", p.Type, from, end)
 				}
+			}
+		case 'n':
+			var t *Tenant
+			if t, err = decodeTenant(name, value); err == nil {
+				text = fmt.Sprintf("tenant %q, prefix %q, size %d, rate %d, leases %d, watches %d",
+					name, t.Prefix, t.Limits.Size, t.Limits.Rate, t.Limits.Leases, t.Limits.Watches)
 			}
 		case 't':
 			var user string

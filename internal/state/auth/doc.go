@@ -1,4 +1,4 @@
-// Package auth has the users, roles, permissions and tokens of a cluster, and decides who may do what.
+// Package auth has the users, roles, permissions, tenants and tokens of a cluster, and decides who may do what.
 //
 // Invariants:
 //
@@ -18,6 +18,8 @@
 //	    whose last logged use is the oldest.
 //	A8  Records change only through the log. A member's own TTL decides which tokens it accepts,
 //	    and never which records it has.
+//	A9  Every tenant has a user, and no tenant's prefix begins with that of another.
+//	A10 Only its owner and users with the role root may see or use a lease that has an owner.
 //
 // # Records
 //
@@ -29,6 +31,8 @@
 //	                    roles (uvarint count, strings in order) | crc (4)
 //	a 'r' name 00       version (1) | 0 (1 byte) | permissions (uvarint count, each: type (4), key (string),
 //	                    range_end (string)) | crc (4)
+//	a 'n' name 00       version (1) | 0 (1 byte) | prefix (string) | size (8) | rate (8) | leases (8) |
+//	                    watches (8) | crc (4)
 //	a 't' sha256 00     version (1) | 0 (1 byte) | user (string) | TTL (8, nanoseconds) |
 //	                    end (8, nanoseconds of cluster time) | crc (4)
 //

@@ -22,6 +22,8 @@ var stateKey = store.AppendKey(nil, store.FamilyAuth, "e")
 func userKey(name string) []byte { return store.AppendKey(nil, store.FamilyAuth, "u"+name) }
 func roleKey(name string) []byte { return store.AppendKey(nil, store.FamilyAuth, "r"+name) }
 
+func tenantKey(name string) []byte { return store.AppendKey(nil, store.FamilyAuth, "n"+name) }
+
 func tokenKey(id command.TokenID) []byte {
 	return store.AppendKey(nil, store.FamilyAuth, "t"+string(id[:]))
 }
@@ -108,6 +110,25 @@ func decodeRole(name string, b []byte) (*Role, error) {
 		role.Permissions = append(role.Permissions, p)
 	}
 	return role, checkEnd(r)
+}
+
+// encodeTenant returns the value of the record of t. The name is in the record's key.
+func encodeTenant(t *Tenant) []byte {
+	b, l := codec.AppendSpan([]byte{recordVersion, 0}, t.Prefix), t.Limits
+	return codec.Seal(codec.AppendUint64s(b, uint64(l.Size), uint64(l.Rate), uint64(l.Leases), uint64(l.Watches)))
+}
+
+// decodeTenant reads the stored record of the tenant with this name. The error is ErrRecord.
+func decodeTenant(name string, b []byte) (*Tenant, error) {
+	r, _, err := unseal(b, 0)
+	if err != nil {
+		return nil, err
+	}
+	t := &Tenant{Name: name, Prefix: slices.Clone(r.Span())}
+	t.Limits = command.TenantLimits{
+		Size: int64(r.Uint64()), Rate: int64(r.Uint64()), Leases: int64(r.Uint64()), Watches: int64(r.Uint64()),
+	}
+	return t, checkEnd(r)
 }
 
 // encodeToken returns the value of the record of a token. The id is in the record's key.

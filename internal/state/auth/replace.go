@@ -58,6 +58,7 @@ func (s *Store) Replace(records []command.Record) error {
 			s.w.SetAuth(userKey(name), encodeUser(u))
 		} else {
 			s.w.DeleteAuth(userKey(name))
+			s.dropTenant(name)
 		}
 	}
 	next.enabled, next.revision, next.users, next.roles = given.enabled, revision, given.users, given.roles

@@ -29,13 +29,14 @@ type Role struct {
 	Permissions []command.Permission // ordered by key, and for the same key in the order of the grants
 }
 
-// Snapshot has the users, roles and permissions at one auth revision, the counter of their changes. It is immutable
-// (A4), and any goroutine may use it.
+// Snapshot has the users, roles, permissions and tenants at one auth revision, the counter of their changes. It is
+// immutable (A4), and any goroutine may use it.
 type Snapshot struct {
 	enabled  bool
 	revision uint64
 	users    map[string]*User
 	roles    map[string]*Role
+	tenants  map[string]*Tenant
 	rules    Rules
 }
 
@@ -43,13 +44,15 @@ type Snapshot struct {
 const firstRevision = 1
 
 func newSnapshot() *Snapshot {
-	return &Snapshot{revision: firstRevision, users: map[string]*User{}, roles: map[string]*Role{}}
+	return &Snapshot{
+		revision: firstRevision, users: map[string]*User{}, roles: map[string]*Role{}, tenants: map[string]*Tenant{},
+	}
 }
 
 // clone returns a copy with maps of its own.
 func (s *Snapshot) clone() *Snapshot {
 	c := *s
-	c.users, c.roles = maps.Clone(s.users), maps.Clone(s.roles)
+	c.users, c.roles, c.tenants = maps.Clone(s.users), maps.Clone(s.roles), maps.Clone(s.tenants)
 	return &c
 }
 

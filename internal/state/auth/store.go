@@ -49,7 +49,7 @@ func Open(r store.Reader) (*Store, error) {
 }
 
 // load decodes one stored record into snapshot, or into the tokens. The second byte of the key is its type: 'e' for the
-// enabled flag and the auth revision, 'u' for a user, 'r' for a role, 't' for a token.
+// enabled flag and the auth revision, 'u' for a user, 'r' for a role, 'n' for a tenant, 't' for a token.
 func (s *Store) load(snapshot *Snapshot, key, value []byte) (err error) {
 	if len(key) < 3 || key[len(key)-1] != 0 {
 		return ErrRecord
@@ -65,6 +65,8 @@ func (s *Store) load(snapshot *Snapshot, key, value []byte) (err error) {
 		snapshot.users[name], err = decodeUser(name, value)
 	case 'r':
 		snapshot.roles[name], err = decodeRole(name, value)
+	case 'n':
+		snapshot.tenants[name], err = decodeTenant(name, value)
 	case 't':
 		user, ttl, end, err := decodeToken(value)
 		var id command.TokenID

@@ -38,8 +38,9 @@ const (
 	KindSourceMetadata Kind = 22 // a SourceMetadata
 
 	KindRecovery Kind = 23 // a Recovery
+	KindTenant   Kind = 24 // a TenantChange
 
-	lastKind = KindRecovery
+	lastKind = KindTenant
 )
 
 var kindNames = [...]string{
@@ -66,6 +67,7 @@ var kindNames = [...]string{
 	KindFollow:          "follow",
 	KindSourceMetadata:  "beside",
 	KindRecovery:        "recovery",
+	KindTenant:          "tenant",
 }
 
 func (k Kind) String() string {

@@ -50,6 +50,15 @@ func entries() map[string]Entry {
 			{Kind: KindRecovery, Origin: Origin{Member: 1}, AuthRevision: ByMember,
 				Payload: AppendRecovery(nil, &Recovery{1_000_000_007, []string{"https://b:2380", "https://c:2380"}})},
 		}},
+		"entry-v1-tenants": {Wall: 1760000005000000000, Commands: []Command{
+			{Kind: KindTenant, User: "root", AuthRevision: 3, Payload: AppendTenantChange(nil, &TenantChange{
+				Op: TenantAdd, Name: "ann", Prefix: []byte("/a/"), Hash: []byte("hash"),
+				Limits: TenantLimits{1, 2, 3, 4}})},
+			{Kind: KindTenant, Payload: AppendTenantChange(nil, &TenantChange{
+				Op: TenantSet, Name: "ann", Limits: TenantLimits{Size: Unchanged, Watches: 5}})},
+			{Kind: KindTenant,
+				Payload: AppendTenantChange(nil, &TenantChange{Op: TenantRemove, Name: "ann", DeleteKeys: true})},
+		}},
 		"entry-v2": {Elapsed: 1500000000, Wall: 1760000000123456789, Callers: true, Commands: []Command{
 			{Kind: KindPut, Origin: Origin{Member: 1, Boot: 2, Sequence: 1}, User: ann.User, Caller: &ann, Payload: AppendPut(nil, &Put{Key: []byte("k")})},
 			{Kind: KindChangelogReader, Origin: Origin{Member: 1, Boot: 2, Sequence: 2}, Caller: &Caller{}, AuthRevision: ByMember,

@@ -20,6 +20,7 @@
 // The records belong to the store's family of leases. Numbers are big endian.
 //
 //	l g <id, 8> 00            ->  version (1 byte: 1) | TTL in seconds (8) | deadline (8) | crc32c (4)
+//	                          or, with an owner: version (1 byte: 2) | TTL | deadline | owner | crc32c (4)
 //	l h <number, 8> 00        ->  version (1 byte: 1) | time (8) | ids of leases renewed then (8 each) | crc32c (4)
 //	l k <id, 8> <key> 00      ->  nothing
 //

@@ -81,7 +81,9 @@ func (r *harness) change(do func(w *Writer)) {
 func golden() string {
 	var b strings.Builder
 	line := func(key, value []byte) { fmt.Fprintf(&b, "%x = %x\n%s\n", key, value, Describe(key, value)) }
-	for _, l := range []Lease{{1, 1, 0}, {7587862094592573193, 60, 61_500_000_000}, {-1, MaxTTL, 1<<64 - 1}, {-1 << 63, 2, 3}} {
+	for _, l := range []Lease{
+		{1, 1, 0, ""}, {7587862094592573193, 60, 61_500_000_000, ""}, {-1, MaxTTL, 1<<64 - 1, ""}, {-1 << 63, 2, 3, ""},
+	} {
 		line(appendLeaseKey(nil, l.ID), Encode(l))
 	}
 	line(appendAttachment(nil, 5, []byte("key")), nil)
@@ -135,7 +137,8 @@ func TestGolden(t *testing.T) {
 // FuzzDecode checks that arbitrary bytes do not make the decoder panic, and that Encode restores
 // what it accepts.
 func FuzzDecode(f *testing.F) {
-	f.Add(Encode(Lease{1, 60, 99}))
+	f.Add(Encode(Lease{1, 60, 99, ""}))
+	f.Add(Encode(Lease{1, 60, 99, "owner"}))
 	f.Add([]byte{})
 	f.Add([]byte{2, 0, 0})
 	f.Fuzz(func(t *testing.T, b []byte) {
@@ -149,10 +152,11 @@ func FuzzDecode(f *testing.F) {
 
 // A table with a damaged record cannot be opened.
 func TestOpenDamaged(t *testing.T) {
+	sound := Encode(Lease{ID: 5, TTL: 6, Deadline: 7})
 	for name, damage := range map[string]func(b *batch.Batch){
-		"a short record": func(b *batch.Batch) { b.Set(appendLeaseKey(nil, 5), Encode(Lease{5, 6, 7})[:9]) },
-		"a strange key":  func(b *batch.Batch) { b.Set([]byte{store.FamilyLease, partLease, 1, 0}, Encode(Lease{5, 6, 7})) },
-		"no TTL":         func(b *batch.Batch) { b.Set(appendLeaseKey(nil, 5), Encode(Lease{5, 0, 7})) },
+		"a short record": func(b *batch.Batch) { b.Set(appendLeaseKey(nil, 5), sound[:9]) },
+		"a strange key":  func(b *batch.Batch) { b.Set([]byte{store.FamilyLease, partLease, 1, 0}, sound) },
+		"no TTL":         func(b *batch.Batch) { b.Set(appendLeaseKey(nil, 5), Encode(Lease{ID: 5})) },
 	} {
 		r := newHarness(t)
 		damage(r.b)

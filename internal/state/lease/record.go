@@ -12,6 +12,7 @@ import (
 
 const (
 	recordVersion = 1
+	ownedVersion  = 2 // of the record of a lease that has an owner
 	recordLen     = 1 + 8 + 8 + 4
 
 	partLease   = 'g'
@@ -57,17 +58,30 @@ func splitAttachment(k []byte) (id ident.LeaseID, key []byte, ok bool) {
 func Encode(l Lease) []byte { return appendRecord(make([]byte, 0, recordLen), l) }
 
 func appendRecord(dst []byte, l Lease) []byte {
-	return codec.SealFrom(codec.AppendUint64s(append(dst, recordVersion), uint64(l.TTL), l.Deadline), len(dst))
+	version := byte(recordVersion)
+	if l.Owner != "" {
+		version = ownedVersion
+	}
+	record := codec.AppendUint64s(append(dst, version), uint64(l.TTL), l.Deadline)
+	return codec.SealFrom(append(record, l.Owner...), len(dst))
 }
 
 // Decode decodes the value of the record of the lease with this id. The error is ErrRecord.
 func Decode(id ident.LeaseID, b []byte) (Lease, error) {
 	r := codec.Open(b, recordVersion)
+	owned := r.Newer
+	if owned {
+		r = codec.Open(b, ownedVersion)
+	}
 	l := Lease{ID: id, TTL: int64(r.Uint64()), Deadline: r.Uint64()}
+	if owned {
+		l.Owner = string(r.Rest())
+	}
 	switch {
 	case r.Newer:
-		return Lease{}, fmt.Errorf("%w: lease %v has version %d, this build knows %d", ErrRecord, id, b[0], recordVersion)
-	case !r.Done():
+		return Lease{}, fmt.Errorf("%w: lease %v has version %d, this build knows %d",
+			ErrRecord, id, b[0], ownedVersion)
+	case !r.Done() || owned && l.Owner == "":
 		return Lease{}, fmt.Errorf("%w: the checksum of lease %v does not match", ErrRecord, id)
 	case l.TTL <= 0 || l.TTL > MaxTTL:
 		return Lease{}, fmt.Errorf("%w: lease %v has a TTL of %d s", ErrRecord, id, l.TTL)
@@ -95,7 +109,11 @@ func Describe(key, value []byte) string {
 		if err != nil {
 			return err.Error()
 		}
-		return fmt.Sprintf("lease %v, TTL %d s, deadline %d ns", id, l.TTL, l.Deadline)
+		text := fmt.Sprintf("lease %v, TTL %d s, deadline %d ns", id, l.TTL, l.Deadline)
+		if l.Owner != "" {
+			text += fmt.Sprintf(", owner %q", l.Owner)
+		}
+		return text
 	}
 	if len(key) == headLen+1 && key[1] == partRenewal {
 		r, err := decodeRenewal(key, value)

@@ -8,11 +8,11 @@ import (
 	"holdfast/internal/lib/invariant"
 )
 
-// SetTTL gives a lease that exists another TTL, which begins at the time now. Its keys stay attached.
+// SetTTL gives a lease that exists another TTL, which begins at the time now. Its keys and owner stay.
 func (w *Writer) SetTTL(id ident.LeaseID, ttl int64, now uint64) Lease {
-	_, exists := w.Get(id)
+	old, exists := w.Get(id)
 	invariant.Check(exists && ttl > 0 && ttl <= MaxTTL, "lease %v gets a TTL of %d s, exists %v", id, ttl, exists)
-	l := Lease{ID: id, TTL: ttl, Deadline: now + uint64(ttl)*NanosPerSecond}
+	l := Lease{ID: id, TTL: ttl, Deadline: now + uint64(ttl)*NanosPerSecond, Owner: old.Owner}
 	w.recordChange(change{lease: l, fresh: true}) // fresh: Publish inserts it anew, as its deadline may fall
 	w.write(l)
 	return l

@@ -29,28 +29,43 @@ type Lease struct {
 	ID       ident.LeaseID
 	TTL      int64  // in seconds, from 1 to MaxTTL
 	Deadline uint64 // in nanoseconds of cluster time; the lease may be ended from then on
+	Owner    string // the tenant that has granted it, or ""; it never changes
 }
 
 // slot is the memory of a lease. A free slot has a TTL of 0.
 type slot struct {
-	Lease
-	at uint32 // index in order
+	ID       ident.LeaseID
+	TTL      int64
+	Deadline uint64
+	at       uint32 // index in order
+	owner    uint32 // see owners
+}
+
+// slotOf returns the slot of a new lease, and counts the lease for its owner. The caller holds the lock.
+func (t *Table) slotOf(l Lease) slot {
+	return slot{ID: l.ID, TTL: l.TTL, Deadline: l.Deadline, owner: t.mu.owners.add(l.Owner)}
+}
+
+// leaseIn returns the lease in a slot. The caller is the applier or holds the lock.
+func (t *Table) leaseIn(s *slot) Lease {
+	return Lease{ID: s.ID, TTL: s.TTL, Deadline: s.Deadline, Owner: t.mu.owners.name(s.owner)}
 }
 
 // Table has the leases of a store. Only the applier, the goroutine that applies committed entries, may call Begin and
 // Publish. Any goroutine may call the other methods.
 //
-// Only the applier changes index and slots, so it may read them without the lock, but it holds the
+// Only the applier changes index, slots and owners, so it may read them without the lock, but it holds the
 // lock for changes. order is always guarded by the lock.
 type Table struct {
 	db *store.DB
 	mu struct {
 		sync.RWMutex
-		index map[ident.LeaseID]uint32
-		slots []slot
-		free  []uint32
-		order expiryHeap
-		now   uint64 // see SetTime
+		index  map[ident.LeaseID]uint32
+		slots  []slot
+		free   []uint32
+		owners owners
+		order  expiryHeap
+		now    uint64 // see SetTime
 	}
 	renewals renewals // only for the applier
 	writer   Writer
@@ -71,7 +86,7 @@ func Open(db *store.DB) (*Table, error) {
 			return err
 		}
 		t.mu.index[l.ID] = uint32(len(t.mu.slots))
-		t.mu.slots = append(t.mu.slots, slot{Lease: l})
+		t.mu.slots = append(t.mu.slots, t.slotOf(l))
 		return nil
 	})
 	if err != nil {
@@ -101,8 +116,8 @@ func (t *Table) loadRenewal(key, value []byte) error {
 	t.renewals.leases += r.len()
 	for i := range r.len() {
 		if at, exists := t.mu.index[r.id(i)]; exists {
-			l := &t.mu.slots[at].Lease
-			l.Deadline = max(l.Deadline, r.deadline(*l))
+			s := &t.mu.slots[at]
+			s.Deadline = max(s.Deadline, r.deadline(t.leaseIn(s)))
 		}
 	}
 	return nil
@@ -144,7 +159,7 @@ func (t *Table) get(id ident.LeaseID) (Lease, bool) {
 	if !ok {
 		return Lease{}, false
 	}
-	return t.mu.slots[i].Lease, true
+	return t.leaseIn(&t.mu.slots[i]), true
 }
 
 // All returns the leases of one moment, ordered by deadline.
@@ -153,7 +168,7 @@ func (t *Table) All() []Lease {
 	t.mu.RLock()
 	for i := range t.mu.slots {
 		if l := &t.mu.slots[i]; l.TTL != 0 {
-			all = append(all, l.Lease)
+			all = append(all, t.leaseIn(l))
 		}
 	}
 	t.mu.RUnlock()
@@ -183,7 +198,7 @@ func (t *Table) put(l Lease) {
 	if i, ok := t.mu.index[l.ID]; ok {
 		// The lease moves in the heap when its old time has come.
 		invariant.Check(l.Deadline >= t.mu.slots[i].Deadline, "the deadline of lease %v falls", l.ID)
-		t.mu.slots[i].Lease = l
+		t.mu.slots[i].Deadline = l.Deadline
 		return
 	}
 	var i uint32
@@ -193,7 +208,7 @@ func (t *Table) put(l Lease) {
 		i = uint32(len(t.mu.slots))
 		t.mu.slots = append(t.mu.slots, slot{})
 	}
-	t.mu.slots[i] = slot{Lease: l}
+	t.mu.slots[i] = t.slotOf(l)
 	t.mu.index[l.ID] = i
 	t.mu.order.push(t.mu.slots, expiry{max(l.Deadline, t.mu.now+uint64(l.TTL)*NanosPerSecond), i})
 }
@@ -215,6 +230,7 @@ func (t *Table) remove(id ident.LeaseID) {
 	}
 	delete(t.mu.index, id)
 	t.mu.order.remove(t.mu.slots, t.mu.slots[i].at)
+	t.mu.owners.remove(t.mu.slots[i].owner)
 	t.mu.slots[i] = slot{}
 	t.mu.free = append(t.mu.free, i)
 }

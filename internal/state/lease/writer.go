@@ -95,11 +95,16 @@ func (w *Writer) Get(id ident.LeaseID) (Lease, bool) {
 
 // Grant creates a lease at the time now. The lease must not exist, and ttl must be between 1 and MaxTTL.
 func (w *Writer) Grant(id ident.LeaseID, ttl int64, now uint64) Lease {
+	return w.GrantTo("", id, ttl, now)
+}
+
+// GrantTo is Grant for a lease that may have an owner.
+func (w *Writer) GrantTo(owner string, id ident.LeaseID, ttl int64, now uint64) Lease {
 	_, exists := w.Get(id)
 	invariant.Check(!exists && id != 0 && ttl > 0 && ttl <= MaxTTL, "lease %v is granted for %d s, exists %v", id, ttl, exists)
 	w.counts.Granted++
 	w.leases++
-	l := Lease{ID: id, TTL: ttl, Deadline: now + uint64(ttl)*NanosPerSecond}
+	l := Lease{ID: id, TTL: ttl, Deadline: now + uint64(ttl)*NanosPerSecond, Owner: owner}
 	w.recordChange(change{lease: l, fresh: true})
 	w.write(l)
 	return l

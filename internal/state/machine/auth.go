@@ -63,12 +63,16 @@ func (p *Pending) permitted(c *command.Command, request any) error {
 	return p.permittedLeases(users, c.User, request)
 }
 
-// permittedLeases returns an error unless the user may write every key attached to the leases that a request names, as
-// etcd demands for a put with a lease and for a revoke. A success is cached for each lease, until the auth revision
-// changes or another user names it.
+// permittedLeases returns an error if a lease that a request names belongs to somebody else. The user must also be
+// allowed to write every key that is attached to it, as etcd demands for a put with a lease and for a revoke. That
+// result is cached for each lease, until the auth revision changes or another user names it.
 func (p *Pending) permittedLeases(users *auth.Snapshot, name string, request any) (err error) {
 	auth.Leases(request, func(id ident.LeaseID) {
 		if err != nil {
+			return
+		}
+		l, _ := p.leases.Get(id)
+		if err = users.AllowLease(name, l.Owner); err != nil {
 			return
 		}
 		now := leasePermission{name, users.Revision()}

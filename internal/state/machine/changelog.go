@@ -100,7 +100,7 @@ func (p *Pending) logCommand(c *command.Command, changedKeys, hadEffect bool) {
 	builder := &p.changelog
 	switch c.Kind {
 	case command.KindNotices: // audit events; they change nothing, and are always recorded
-	case command.KindLeaseExpire, // logExpiry has recorded each lease
+	case command.KindLeaseExpire, // logEndedLease has recorded each lease
 		command.KindLeaseRenew, command.KindTokenTouch, command.KindBackupMark: // too many, and nobody asks for them later
 		return
 	default:
@@ -117,7 +117,7 @@ func (p *Pending) logCommand(c *command.Command, changedKeys, hadEffect bool) {
 			builder.leases[i].Revision = logged.Revision
 		}
 	}
-	logged.Leases, logged.Records = builder.leases, builder.authRecords
+	logged.Leases, logged.Records = append(logged.Leases, builder.leases...), builder.authRecords
 	builder.leases, builder.authRecords = nil, nil
 	switch c.Kind {
 	case command.KindPut, command.KindDelete, command.KindTxn, command.KindLeaseGrant, command.KindLeaseRevoke,
@@ -127,6 +127,11 @@ func (p *Pending) logCommand(c *command.Command, changedKeys, hadEffect bool) {
 		invariant.Check(err == nil, "a change of users was executed and cannot be read: %v", err)
 		change.Hash = nil
 		logged.Request = command.AppendAuthChange(nil, &change)
+	case command.KindTenant:
+		change, _, err := command.DecodeTenantChange(c.Payload)
+		invariant.Check(err == nil, "a change of a tenant was executed and cannot be read: %v", err)
+		change.Hash = nil
+		logged.Request = command.AppendTenantChange(nil, &change)
 	case command.KindAuthenticate:
 		grant, _, err := command.DecodeTokenGrant(c.Payload)
 		invariant.Check(err == nil, "a login was executed and cannot be read: %v", err)
@@ -136,9 +141,9 @@ func (p *Pending) logCommand(c *command.Command, changedKeys, hadEffect bool) {
 	}
 }
 
-// logExpiry adds an expired lease to the changelog record of the entry, with the revision that deleted its keys if it
-// had any. Each lease is added at once, because a crash may come between two of them.
-func (p *Pending) logExpiry(id ident.LeaseID, deletedKeys bool) {
+// logEndedLease adds a lease that endEach has ended to the changelog record of the entry, with the revision that
+// deleted its keys if it had any. Each lease is added at once, because a crash may come between two of them.
+func (p *Pending) logEndedLease(id ident.LeaseID, deletedKeys bool) {
 	builder := &p.changelog
 	if !builder.enabled {
 		return

@@ -94,7 +94,9 @@ func (p *Pending) dispatch(c *command.Command) (refused, err error) {
 	case command.KindCompact:
 		return runIfPermitted(p, c, command.DecodeCompaction, p.compact)
 	case command.KindLeaseGrant:
-		return runIfPermitted(p, c, command.DecodeLeaseGrant, p.grantLease)
+		return runIfPermitted(p, c, command.DecodeLeaseGrant, func(g command.LeaseGrant) error {
+			return p.grantLease(g, p.ownerOf(c))
+		})
 	case command.KindLeaseRevoke:
 		return runIfPermitted(p, c, command.DecodeLeaseRevoke, p.revokeLease)
 	case command.KindLeaseRenew:
@@ -102,7 +104,9 @@ func (p *Pending) dispatch(c *command.Command) (refused, err error) {
 	case command.KindLeaseExpire:
 		return run(p, c, command.DecodeLeaseExpire, p.expireLeases)
 	case command.KindAuth:
-		return runIfPermitted(p, c, command.DecodeAuthChange, func(a command.AuthChange) error { return p.machine.auth.Change(&a) })
+		return runIfPermitted(p, c, command.DecodeAuthChange, p.changeAuth)
+	case command.KindTenant:
+		return runIfPermitted(p, c, command.DecodeTenantChange, p.changeTenant)
 	case command.KindAuthenticate: // a login, which creates a token
 		return run(p, c, command.DecodeTokenGrant, func(g command.TokenGrant) error { return p.machine.auth.Grant(&g, c.AuthRevision, p.elapsed) })
 	case command.KindTokenTouch:

@@ -52,6 +52,10 @@ import (
 //
 //	the marks of all backups were deleted   'b'
 //
+// From machine version 8 on, the end of a tenant makes a step for each of its leases. There is also
+//
+//	a tenant has granted a lease, after 'G'   'O' | name
+//
 // Numbers are 8 bytes, big endian. A key, a value or a record is written as its length, which is such a number, and its
 // bytes. Elapsed is the cluster time after the entry. The digest covers nothing else: no replies, no encoding made by a
 // library, and nothing that a member deletes on its own, such as compacted versions.

@@ -122,7 +122,7 @@ func (f *Following) Refuses() error {
 func (f *Following) refuses(k command.Kind) error {
 	switch k {
 	case command.KindPut, command.KindDelete, command.KindTxn, command.KindCompact,
-		command.KindLeaseGrant, command.KindLeaseRevoke, command.KindLeaseExpire, command.KindAuth:
+		command.KindLeaseGrant, command.KindLeaseRevoke, command.KindLeaseExpire, command.KindAuth, command.KindTenant:
 		return f.Refuses()
 	case command.KindLeaseRenew:
 		if err := f.Refuses(); err == ErrFollowing {

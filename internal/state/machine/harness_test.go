@@ -147,6 +147,8 @@ func encodeCommand(c any) command.Command {
 	case *command.Recovery:
 		payload := command.AppendRecovery(nil, c)
 		return command.Command{Kind: command.KindRecovery, AuthRevision: command.ByMember, Payload: payload}
+	case *command.TenantChange:
+		return command.Command{Kind: command.KindTenant, Payload: command.AppendTenantChange(nil, c)}
 	case *command.MemberChange:
 		return command.Command{Kind: command.KindMemberChange, Payload: command.AppendMemberChange(nil, c)}
 	}

@@ -42,7 +42,7 @@ func restoreAttachment(b *pebble.Batch, key []byte, gone, back mvcc.Row) error {
 }
 
 // grantLease creates a lease. The body of the reply has the fields ID and TTL of a LeaseGrantResponse.
-func (p *Pending) grantLease(g command.LeaseGrant) error {
+func (p *Pending) grantLease(g command.LeaseGrant, owner string) error {
 	switch _, exists := p.leases.Get(g.ID); {
 	case g.ID == 0:
 		return ErrLeaseNotFound
@@ -51,8 +51,11 @@ func (p *Pending) grantLease(g command.LeaseGrant) error {
 	case exists:
 		return ErrLeaseExists
 	}
-	l := p.leases.Grant(g.ID, max(g.TTL, 1), p.elapsed)
+	l := p.leases.GrantTo(owner, g.ID, max(g.TTL, 1), p.elapsed)
 	p.digest.granted(l)
+	if owner != "" {
+		p.digest.records('O', []byte(owner))
+	}
 	p.logLease(l.ID, l.TTL)
 	if r := &p.executor; r.wantResponse {
 		r.body = appendVarint(append(r.body, tagLeaseID), uint64(l.ID))
@@ -85,26 +88,32 @@ func (p *Pending) renewLeases(renew command.LeaseRenew) error {
 }
 
 // expireLeases ends those of the given leases whose deadline has passed; one may have been renewed since the proposal.
-// Each runs as a command of its own, with its own revision and its own point to restart from after a crash. The caller
-// has begun a command and will end one, so an empty one is left open.
 func (p *Pending) expireLeases(expire command.LeaseExpire) error {
-	p.writer.EndCommand() // each lease is a command of its own
-	for _, id := range expire.IDs {
+	p.endEach(expire.IDs, true)
+	return nil
+}
+
+// endEach ends those of the leases that exist, and with expired only those that are due. Each runs as a command of its
+// own, with its own revision and its own point to restart from after a crash. The caller has begun a command and will
+// end one, so an empty one is left open.
+func (p *Pending) endEach(ids []ident.LeaseID, expired bool) {
+	p.writer.EndCommand()
+	for _, id := range ids {
 		l, exists := p.leases.Get(id)
-		if !exists || l.Deadline > p.elapsed {
+		if !exists || expired && l.Deadline > p.elapsed {
 			continue
 		}
 		p.markStart()
 		p.current.digest = p.digest.value
 		p.writer.BeginCommand()
-		p.endLease(id, true)
-		p.logExpiry(id, p.writer.EndCommand())
+		p.endLease(id, expired)
+		p.logEndedLease(id, p.writer.EndCommand())
 		p.digest.end()
 		p.ended++
 	}
+	p.markStart()
 	p.current.digest = p.digest.value
 	p.writer.BeginCommand()
-	return nil
 }
 
 // endLeaseKeys is how many keys endLease reads before it deletes them. It cannot delete while it

@@ -33,6 +33,7 @@ type Lookahead struct {
 	steps     map[ident.LeaseID][]leaseStep
 	kept      int         // size of steps after applied steps were last removed
 	authIndex ident.Index // the last entry that may change users or roles
+	ownerEnd  ident.Index // the last entry that may end a tenant, and so its leases
 	barrier   ident.Index // the last entry whose effect on leases is not known
 	entry     command.Entry
 }
@@ -130,6 +131,15 @@ func (l *Lookahead) classify(c *command.Command) (ids []ident.LeaseID, step leas
 		return expire.IDs, step, requireKnown(whole, err) == nil
 	case command.KindAuth:
 		l.authIndex = l.through
+		if change, _, _ := command.DecodeAuthChange(c.Payload); change.Op == command.UserDelete {
+			l.ownerEnd = l.through
+		}
+		return nil, step, true
+	case command.KindTenant:
+		l.authIndex = l.through
+		if change, _, _ := command.DecodeTenantChange(c.Payload); change.Op == command.TenantRemove {
+			l.ownerEnd = l.through
+		}
 		return nil, step, true
 	case command.KindPut, command.KindDelete, command.KindTxn, command.KindCompact, command.KindAuthenticate, command.KindTokenTouch,
 		command.KindMemberPublish, command.KindMemberUpdate, command.KindMemberChange, command.KindAlarm, command.KindVersionRaise,
@@ -195,6 +205,9 @@ func (l *Lookahead) Assured(id ident.LeaseID, now uint64) time.Duration {
 	if !exists || l.barrier > m.state.Position.Index || m.Following().refuses(command.KindLeaseRenew) != nil {
 		return 0
 	}
+	if l.mayEndWithOwner(held) {
+		return 0
+	}
 	ttl := uint64(held.TTL) * lease.NanosPerSecond
 	least := ttl
 	for _, s := range l.steps[id] {
@@ -237,7 +250,13 @@ func (l *Lookahead) project(id ident.LeaseID) (_ lease.Lease, decided bool) {
 			return now, false
 		}
 	}
-	return now, true
+	return now, !l.mayEndWithOwner(now)
+}
+
+// mayEndWithOwner reports whether a command that is not applied yet may remove the owner of a lease. The caller holds
+// Machine.publishing.
+func (l *Lookahead) mayEndWithOwner(held lease.Lease) bool {
+	return held.Owner != "" && l.ownerEnd > l.machine.state.Position.Index
 }
 
 // grants reports whether the grant of a lease that does not exist is certain to succeed. It is not if a migration

@@ -32,6 +32,8 @@ type Local struct {
 	Progress func()
 	// Stopwatch returns a count of nanoseconds. It only sets Reply.Took, and never affects the state. It may be nil.
 	Stopwatch func() int64
+	// Meter counts what tenants use. It may be nil.
+	Meter Meter
 }
 
 // Entry is one committed entry of the Raft log.
@@ -134,6 +136,10 @@ func (m *Machine) Begin(local Local) *Pending {
 	if local.PrevKV {
 		p.writer.WantPrevKV()
 	}
+	if m.auth.Snapshot().TenantCount() == 0 {
+		p.local.Meter = nil
+	}
+	p.writer.SetMeter(p.local.Meter)
 	p.leases = m.leases.Begin(m.batch)
 	m.auth.Begin(p)
 	p.executor.writer, p.executor.reader, p.executor.leases, p.executor.step = p.writer, p.writer, p.leases, p.step
@@ -182,6 +188,9 @@ func (p *Pending) apply(e Entry) error {
 	}
 	after.Elapsed = max(after.Elapsed, p.entry.Elapsed)
 	p.elapsed, p.version, p.digest.seed = after.Elapsed, after.MachineVersion, version.seed
+	if p.local.Meter != nil {
+		p.local.Meter.SetTime(p.elapsed)
+	}
 	first, err := p.resume(e.Position, after.Elapsed)
 	if err != nil {
 		return err

@@ -78,8 +78,8 @@ var Versions = andNext([]Version{
 	},
 	{
 		Number:    8,
-		Kinds:     recoveryKinds,
-		Digest:    "xxhash64 chain 1 with notes, following and recoveries",
+		Kinds:     tenantKinds,
+		Digest:    "xxhash64 chain 1 with notes, following, recoveries and owners",
 		Changelog: true,
 		Order:     true,
 		Packs:     true,
@@ -121,11 +121,15 @@ var followKinds = append(secondKinds[:len(secondKinds):len(secondKinds)], comman
 // recoveryKinds are the commands of version 7.
 var recoveryKinds = append(slices.Clip(followKinds), command.KindRecovery)
 
+// tenantKinds are the commands of version 8.
+var tenantKinds = append(slices.Clip(recoveryKinds), command.KindTenant)
+
 const (
 	ChangelogVersion = 2 // the first version that makes changelog records
 	FollowVersion    = 4 // the first version that follows other stores
 	RolesVersion     = 7 // the first version that has observers and recoveries
 	TokensVersion    = 8 // the first version with lasting JSON web tokens, and a limit of simple tokens
+	TenantsVersion   = 8 // the first version that has tenants
 )
 
 // Oldest returns the oldest version that this program supports. The first store of a new cluster has it, so that

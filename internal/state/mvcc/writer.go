@@ -34,6 +34,7 @@ type Writer struct {
 	store  *Store
 	batch  *batch.Batch
 	effect Effect
+	meter  Meter // may be nil
 
 	base          ident.Revision // revision published when the Writer was opened
 	live          int64          // number of live keys at base
@@ -307,6 +308,9 @@ func (w *Writer) put(key, value []byte, lease ident.LeaseID, prev Row) {
 	w.store.totals.Puts.Add(1)
 	w.store.totals.PutBytes.Add(int64(len(key) + len(value)))
 	w.counts.LiveBytes += row.size() - prev.size()
+	if w.meter != nil {
+		w.meter.Changed(row.Key(), row.size()-prev.size(), int64(len(key)+len(value)))
+	}
 	w.replaced += prev.size()
 	w.recordChange(pendingWrite{row: row, stored: stored}, prev, previous, repeated)
 }
@@ -336,6 +340,9 @@ func (w *Writer) delete(prev Row) {
 	w.counts.LiveKeys--
 	w.addedKeyBytes -= store.KeyWeight(len(key))
 	w.counts.LiveBytes -= prev.size()
+	if w.meter != nil {
+		w.meter.Changed(row.Key(), -prev.size(), 0)
+	}
 	w.replaced += prev.size()
 	if w.firstUnlisted == 0 && !repeated && w.eventBytes <= w.store.options.EventBytes {
 		// The event may outlive the memory that prev refers to.
