@@ -1,0 +1,66 @@
+package tenancy
+
+import (
+	"context"
+	"errors"
+
+	"holdfast/internal/state/command"
+	"holdfast/internal/state/mvcc"
+)
+
+// Count scans the prefix of each tenant whose size is not known, also of those that are added later, until ctx ends. It
+// runs beside the applier. The caller must keep the store open. rest is called regularly and may block. The errors are
+// those of ctx and failures of the store.
+func (l *Ledger) Count(ctx context.Context, rest func()) error {
+	for {
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-l.uncounted:
+		}
+		for _, a := range l.uncountedAccounts() {
+			err := mvcc.ErrCompacted
+			for errors.Is(err, mvcc.ErrCompacted) && ctx.Err() == nil {
+				err = l.count(ctx, a, rest)
+				rest()
+			}
+			if err != nil {
+				return err
+			}
+		}
+	}
+}
+
+func (l *Ledger) uncountedAccounts() (list []*account) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if all := l.accounts.Load(); all != nil {
+		for _, a := range all.byPrefix {
+			if !a.counted {
+				list = append(list, a)
+			}
+		}
+	}
+	return list
+}
+
+// count finds the size that a prefix had when its account was opened. It reads the keys as of the last batch that the
+// ledger knows, and subtracts the changes up to that batch. So later writes do not disturb it (T2). The error is
+// mvcc.ErrCompacted if a compaction has passed that batch just now.
+func (l *Ledger) count(ctx context.Context, a *account, rest func()) error {
+	l.mu.Lock()
+	revision, grown := l.mu.revision, a.grown
+	l.mu.Unlock()
+	view, err := l.machine.KV().View() // a batch is published before Applied, so the view has the revision
+	if err != nil {
+		return err
+	}
+	size, err := view.LiveBytes(ctx, command.PrefixInterval(a.prefix), revision, rest)
+	if err := errors.Join(err, view.Close()); err != nil {
+		return err
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	a.atOpening, a.counted = size-grown, true
+	return nil
+}

@@ -1,0 +1,96 @@
+// Package tenancy counts what tenants use, and decides whether a request fits into their limits. The tenants themselves
+// are replicated state: see package auth. docs/dev/design/0025-tenants.md has the reasons.
+//
+// Invariants:
+//
+//	T1  Nothing here affects the result of a command. A limit is checked before a request is proposed, so requests
+//	    that are under way may exceed it.
+//	T2  A counted size equals a scan of the prefix at the last applied batch. Until it is counted, nothing is refused
+//	    for it.
+//	T3  A request that puts nothing, grants no lease and creates no watch is never refused. Neither is a put refused
+//	    for the size, unless it makes the prefix grow.
+//	T4  Without tenants nothing is counted. With tenants, a put that fits allocates nothing here.
+//
+// Use: Decide is the one decision. A Ledger collects its facts for one store.
+package tenancy
+
+import (
+	"cmp"
+
+	"holdfast/internal/state/command"
+)
+
+// Limit names one of a tenant's limits.
+type Limit uint8
+
+const (
+	None Limit = iota // the verdict for a request that fits
+	Size
+	Rate
+	Leases
+	Watches
+	limits // their number, with None
+)
+
+// String returns the name that metrics and the API have for l.
+func (l Limit) String() string { return [limits]string{"none", "size", "rate", "leases", "watches"}[l] }
+
+// Defaults are the limits of a tenant that is added without any.
+var Defaults = command.TenantLimits{Size: 16 << 20, Rate: 64 << 10, Leases: 1000, Watches: 1000}
+
+// Usage is what a tenant uses.
+type Usage struct {
+	Size    int64 // live bytes under its prefix; 0 unless Counted
+	Counted bool
+	Debt    int64 // bytes that were put beyond the rate
+	Leases  int64
+	Watches int64
+}
+
+// Demand is what a request adds to the usage of one tenant.
+type Demand struct {
+	Growth  int64 // the most bytes by which the size grows
+	Lasting bool  // it may create a key without a lease
+	Put     int64 // bytes of keys and values
+	Leases  int64
+	Watches int64
+}
+
+const (
+	// smallGrowth is the most that a small write adds. Locks and the keys of leaders need less.
+	smallGrowth = 1 << 10
+	// allowanceShare is the part of the size that small writes get on top.
+	allowanceShare = 16
+)
+
+// Decide returns the limit that refuses a demand, or None.
+func Decide(l command.TenantLimits, u Usage, d Demand) Limit {
+	exceeds := func(limit, used, added int64) bool { return limit > 0 && added > 0 && used+added > limit }
+	switch {
+	case u.Counted && exceeds(sizeFor(l.Size, d), u.Size, d.Growth):
+		return Size
+	case l.Rate > 0 && u.Debt > 0 && exceeds(Burst(l), u.Debt, d.Put): // without debt, a put of any size fits
+		return Rate
+	case exceeds(l.Leases, u.Leases, d.Leases):
+		return Leases
+	case exceeds(l.Watches, u.Watches, d.Watches):
+		return Watches
+	}
+	return None
+}
+
+// sizeFor returns the size up to which d may fill a prefix. A leak of small keys would use up the allowance. So its
+// last quarter is for what locks and leaders write: keys with a lease, and keys that exist.
+func sizeFor(size int64, d Demand) int64 {
+	allowance := size / allowanceShare
+	switch {
+	case d.Growth > smallGrowth:
+		return size
+	case d.Lasting:
+		return size + allowance - allowance/4
+	}
+	return size + allowance
+}
+
+// Burst returns the bytes that may be put beyond the rate: the size, so that a tenant can fill its prefix at once.
+func Burst(l command.TenantLimits) int64 { return cmp.Or(l.Size, Defaults.Size) }
