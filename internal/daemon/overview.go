@@ -104,6 +104,7 @@ func (m *Member) report(ctx context.Context) ([]byte, error) {
 	d.Voters, d.OutgoingVoters = configuration.GetVoters(), configuration.GetVotersOutgoing()
 	d.Certificates = m.shownCertificates()
 	m.reportList(d)
+	m.services.Tenants.Report(d)
 	backups, _ := m.features.Record.Backups()
 	for _, at := range backups {
 		d.BackupTimes = append(d.BackupTimes, at.Unix())

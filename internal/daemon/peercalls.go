@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"holdfast/internal/api/own/browseapi"
+	"holdfast/internal/api/own/tenantapi"
 	"holdfast/internal/api/renewal"
 	"holdfast/internal/api/server"
 	"holdfast/internal/feature/migrate/follow"
@@ -20,6 +21,7 @@ const (
 var peerCalls = []string{
 	callReport, callRepair, browseapi.CallBusy, browseapi.CallRecord,
 	renewal.CallRenew, renewal.CallAssure, server.CallMayRenew, archiver.CallTimeline, follow.CallFollow,
+	tenantapi.CallTenants,
 }
 
 // handlePeerCalls sets the handlers that need the server. The archiver and the follower set their own.
@@ -31,6 +33,7 @@ func (m *Member) handlePeerCalls() {
 	m.node.Peers.HandleCall(renewal.CallRenew, m.server.Renewer.RenewForPeer)
 	m.node.Peers.HandleCall(renewal.CallAssure, m.server.Renewer.AssureForPeer)
 	m.node.Peers.HandleCall(server.CallMayRenew, m.server.MayRenewForPeer)
+	m.node.Peers.HandleCall(tenantapi.CallTenants, m.services.Tenants.UsageForPeer)
 	m.node.Peers.HandleCall(browseapi.CallBusy, func(ctx context.Context, _ string, _ []byte) ([]byte, error) {
 		return m.services.Browse.ActivityReport(ctx)
 	})

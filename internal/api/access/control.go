@@ -12,6 +12,7 @@ import (
 	"go.uber.org/zap"
 
 	"holdfast/internal/cluster/node"
+	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/tlsconf"
 	"holdfast/internal/state/auth"
 	"holdfast/internal/state/command"
@@ -47,6 +48,7 @@ type Options struct {
 	Logger     *zap.Logger
 	Audit      Audit
 	LeaseKeys  auth.AttachedKeys
+	LeaseOwner func(ident.LeaseID) string // "" for a lease that has none or does not exist
 }
 
 // Control identifies and authorises the callers of one member. All methods may be called from any goroutine.

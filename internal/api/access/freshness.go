@@ -62,10 +62,18 @@ func (c *Control) confirmDenial(ctx context.Context, f Freshness, check func() (
 		if err := c.ReadOwnIndex(ctx); err != nil {
 			return who, err
 		}
-	case c.node.Status().Leader != 0:
-		soon, cancel := context.WithTimeout(ctx, catchUpTimeout)
-		defer cancel()
-		_ = c.ReadOwnIndex(soon) // otherwise the member's own state decides, as it does for the data
+	default:
+		c.CatchUp(ctx)
 	}
 	return check()
+}
+
+// CatchUp waits until the member has applied what others have acknowledged, but at most for catchUpTimeout.
+func (c *Control) CatchUp(ctx context.Context) {
+	if c.node.Status().Leader == 0 {
+		return
+	}
+	soon, cancel := context.WithTimeout(ctx, catchUpTimeout)
+	defer cancel()
+	_ = c.ReadOwnIndex(soon) // otherwise the member's own state decides, as it does for the data
 }

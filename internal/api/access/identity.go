@@ -152,10 +152,29 @@ func AuthoriseAsApplied[R Proposable | ReadRequest](ctx context.Context, c *Cont
 		if err := who.Users.Allow(who.ID, request, attached); err != nil {
 			return who, err
 		}
+		if renew, ok := any(request).(*command.LeaseRenew); ok {
+			if err := c.allowOwners(who.Users, who.ID, renew); err != nil {
+				return who, err
+			}
+		}
 	}
 	// A long call remembers what it was allowed, so that it ends if the caller loses that right.
 	recordRequest(permitOf(ctx), who, request)
 	return who, nil
+}
+
+// allowOwners returns an error if a renewal names the lease of another owner. The machine checks the owners for all
+// other writes, but a renewal reaches it without its user.
+func (c *Control) allowOwners(users *auth.Snapshot, id auth.Identity, renew *command.LeaseRenew) error {
+	if users.TenantCount() == 0 {
+		return nil
+	}
+	for _, lease := range renew.IDs {
+		if err := users.AllowLease(id.Name, c.o.LeaseOwner(lease)); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // Reauthorise is called with the result of a read, before it is sent. The read was authorised for who. If users or
@@ -182,7 +201,8 @@ const MaxAuthorisations = 16
 type Proposable interface {
 	command.Put | command.DeleteRange | command.Txn | command.Compaction |
 		command.LeaseGrant | command.LeaseRevoke | command.LeaseRenew |
-		command.AuthChange | command.MemberUpdate | command.Alarm | command.Follow | command.VersionRaise
+		command.AuthChange | command.MemberUpdate | command.Alarm | command.Follow | command.VersionRaise |
+		command.TenantChange
 }
 
 // localKey marks the context of a call that came through the member's own gateway or console.

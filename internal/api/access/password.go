@@ -3,6 +3,7 @@ package access
 import (
 	"context"
 	"encoding/base64"
+	"errors"
 	"net/netip"
 	"runtime"
 	"sync"
@@ -71,6 +72,16 @@ func (p *passwords) verify(ctx context.Context, name string, u *auth.User, passw
 		return auth.ErrAuthFailed
 	}
 	return nil
+}
+
+// HasPassword reports whether a user has this password. It is no login, so the caller must be an administrator. The
+// error is a gRPC status.
+func (c *Control) HasPassword(ctx context.Context, name, password string) (bool, error) {
+	err := c.passwords.verify(ctx, name, c.node.Auth().Snapshot().User(name), password)
+	if errors.Is(err, auth.ErrAuthFailed) {
+		return false, nil
+	}
+	return err == nil, rpcerror.Status(err)
 }
 
 // isUsableHash reports whether a hash from a client is valid and cheap enough to compare.

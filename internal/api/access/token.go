@@ -87,7 +87,11 @@ func (c *Control) AuthoriseRenewalByToken(ctx context.Context, token command.Tok
 		if !known {
 			return Caller{}, auth.ErrInvalidToken
 		}
-		return Caller{}, users.Allow(id, &command.LeaseRenew{IDs: []ident.LeaseID{lease}}, c.o.LeaseKeys)
+		renew := &command.LeaseRenew{IDs: []ident.LeaseID{lease}}
+		if err := users.Allow(id, renew, c.o.LeaseKeys); err != nil {
+			return Caller{}, err
+		}
+		return Caller{}, c.allowOwners(users, id, renew)
 	})
 	return err
 }

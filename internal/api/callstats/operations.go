@@ -5,6 +5,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/event"
 	"holdfast/internal/lib/ident"
 )
@@ -50,6 +51,10 @@ func (r *Recorder) ReportAccess(ctx context.Context, request any) {
 		did = "deleted the role " + q.Role
 	case *pb.AuthRoleRevokePermissionRequest:
 		did = "revoked the permission of the role " + q.Role + " for " + string(q.Key)
+	case *holdfastpb.TenantSetRequest:
+		did = "changed the limits of the tenant " + q.Name
+	case *holdfastpb.TenantRemoveRequest:
+		did = "removed the tenant " + q.Name
 	default:
 		return
 	}

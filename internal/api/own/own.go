@@ -12,6 +12,7 @@ import (
 	"holdfast/internal/api/own/followapi"
 	"holdfast/internal/api/own/historyapi"
 	"holdfast/internal/api/own/overviewapi"
+	"holdfast/internal/api/own/tenantapi"
 	"holdfast/internal/api/server"
 	"holdfast/internal/cluster/revtime"
 	"holdfast/internal/feature/audit/history"
@@ -31,6 +32,7 @@ type Services struct {
 	Browse   *browseapi.Service
 	Cluster  *clusterapi.Service
 	Overview *overviewapi.Service
+	Tenants  *tenantapi.Service
 }
 
 // Register adds all services to a server.
@@ -43,5 +45,6 @@ func Register(host *server.Host, o Options) Services {
 		Browse:   browse,
 		Cluster:  clusterapi.Register(host, o.Cluster),
 		Overview: overviewapi.Register(host, browse, o.Overview),
+		Tenants:  tenantapi.Register(host),
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"holdfast/internal/cluster/node"
+	"holdfast/internal/cluster/tenancy"
 	"holdfast/internal/state/auth"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/machine"
@@ -77,6 +78,9 @@ var etcdErrors = []struct {
 	{member.ErrUnhealthy, rpctypes.ErrGRPCUnhealthy},
 	{member.ErrChangeInProgress, rpctypes.ErrGRPCRequestTooManyRequests},
 
+	{tenancy.ErrSize, rpctypes.ErrGRPCNoSpace},
+	{tenancy.ErrRate, rpctypes.ErrGRPCRequestTooManyRequests},
+
 	{node.ErrTooManyRequests, rpctypes.ErrGRPCRequestTooManyRequests},
 	{node.ErrRequestTooLarge, rpctypes.ErrGRPCRequestTooLarge},
 	{node.ErrNoSpace, rpctypes.ErrGRPCNoSpace},
@@ -108,7 +112,11 @@ func Status(err error) error {
 		return status.FromContextError(context.DeadlineExceeded).Err()
 	case errors.Is(err, store.ErrReplaced):
 		return status.Error(codes.Unavailable, err.Error())
-	case errors.Is(err, member.ErrObserver):
+	case errors.Is(err, auth.ErrTenantNotFound):
+		return status.Error(codes.NotFound, err.Error())
+	case errors.Is(err, auth.ErrTenantExists):
+		return status.Error(codes.AlreadyExists, err.Error())
+	case errors.Is(err, member.ErrObserver), errors.Is(err, auth.ErrTenantRefused):
 		return status.Error(codes.FailedPrecondition, err.Error())
 	case errors.Is(err, mvcc.ErrAnswerTooLarge):
 		return status.Error(codes.ResourceExhausted, err.Error())

@@ -1,6 +1,7 @@
 package rpcerror
 
 import (
+	"cmp"
 	"errors"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -9,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"holdfast/internal/cluster/health"
+	"holdfast/internal/cluster/tenancy"
 )
 
 // ErrTryAnother has clientv3 repeat the call at another member, even if it is a write.
@@ -24,6 +26,7 @@ func IsDenial(err error) bool {
 // Mistake is a caller's request for something that is not there, such as a past that is not kept. The caller gets
 // FailedPrecondition, as from earlier releases. Alerts take that code for a failure, so another is counted.
 type Mistake struct {
+	Code    codes.Code // what the caller gets instead, unless it is OK
 	Counted codes.Code
 	Text    string
 }
@@ -32,7 +35,12 @@ func (e Mistake) Error() string { return e.GRPCStatus().Err().Error() }
 
 // GRPCStatus returns what the caller gets.
 func (e Mistake) GRPCStatus() *status.Status {
-	return status.New(codes.FailedPrecondition, e.Text)
+	return status.New(cmp.Or(e.Code, codes.FailedPrecondition), e.Text)
+}
+
+// AtLimit returns the error for a request beyond a limit of a tenant. That is no failure of the cluster.
+func AtLimit(r *tenancy.Refusal) error {
+	return Mistake{Code: codes.ResourceExhausted, Counted: codes.OutOfRange, Text: status.Convert(Status(r)).Message()}
 }
 
 // Unimplemented returns the error for a method that this version does not serve.

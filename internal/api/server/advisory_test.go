@@ -227,6 +227,10 @@ var requests = map[string]proto.Message{
 	"/holdfast.v1.Browse/Load":                 &pb.StatusRequest{},
 	"/holdfast.v1.Browse/Figures":              &pb.StatusRequest{},
 	"/holdfast.v1.Browse/Can":                  &pb.PutRequest{Key: []byte("root"), Value: []byte("a")}, // user 1, key 2
+	"/holdfast.v1.Tenants/Add":                 &holdfastpb.TenantAddRequest{Name: "eve"},
+	"/holdfast.v1.Tenants/Set":                 &holdfastpb.TenantSetRequest{Name: "eve"},
+	"/holdfast.v1.Tenants/List":                &holdfastpb.TenantListRequest{},
+	"/holdfast.v1.Tenants/Remove":              &holdfastpb.TenantRemoveRequest{Name: "eve"},
 	"/grpc.health.v1.Health/Check":             &pb.StatusRequest{},
 	"/grpc.health.v1.Health/Watch":             &pb.StatusRequest{},
 	"/grpc.health.v1.Health/List":              &pb.StatusRequest{},
@@ -286,6 +290,8 @@ func TestAdvisoryCVE_2026_33413_MethodsWithoutCheck(t *testing.T) {
 		"/holdfast.v1.Overview/Get": access.AnyUser, "/holdfast.v1.Overview/GetWithoutQuorum": access.Public,
 		// It tells no more than MemberList and the overview.
 		"/holdfast.v1.Cluster/Roles": access.AnyUser,
+		// A user who is not root sees only its own tenant.
+		"/holdfast.v1.Tenants/List": access.AnyUser,
 		// These show what the user may read.
 		"/holdfast.v1.Browse/Level": access.AnyUser, "/holdfast.v1.Browse/Search": access.AnyUser, "/holdfast.v1.Browse/Largest": access.AnyUser,
 		"/holdfast.v1.Follow/State": access.AnyUser, "/etcdserverpb.Maintenance/Alarm": access.AnyUser, "/etcdserverpb.Maintenance/Status": access.AnyUser,

@@ -26,7 +26,8 @@ import (
 // directProposal returns a constructor of the fast path of a write method. That handler decodes, authorises and
 // proposes a request on the goroutine that reads the connection, so it must not block. It returns false to leave the
 // request to the ordinary handler: if it only reads, if the member is unhealthy, or if authorising it may have to wait
-// for a migration's source cluster. The ordinary handler also refuses invalid requests, and confirms a denial.
+// for a migration's source cluster. The ordinary handler also refuses invalid requests, confirms a denial, and decides
+// about a request near a limit of a tenant.
 func directProposal[R access.Proposable](k command.Kind,
 	decode func([]byte) (R, []byte, error), readOnly func(*R) bool) func(*Server, *method) grpcserver.DirectHandler {
 	return func(s *Server, m *method) grpcserver.DirectHandler {
@@ -47,7 +48,7 @@ func directProposal[R access.Proposable](k command.Kind,
 			p := &directCall{s: s, m: m, call: call, start: start, claim: claim}
 			defer p.s.recoverPanic(p.m.full)
 			c, err := authorisedCommand(call.Context(), s, access.AsApplied, k, &request, payload)
-			if err != nil {
+			if err != nil || !s.node.Tenants().Fits(c.User, &request) {
 				claim.Close()
 				return false
 			}

@@ -18,6 +18,7 @@ import (
 	"holdfast/internal/cluster/health"
 	"holdfast/internal/cluster/integrity"
 	"holdfast/internal/cluster/node"
+	"holdfast/internal/cluster/tenancy"
 	"holdfast/internal/cluster/watch"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/auth"
@@ -36,6 +37,7 @@ var _ Node = (*node.Node)(nil)
 type fakeNode struct {
 	machine  *machine.Machine
 	hub      *watch.Hub
+	tenants  *tenancy.Ledger
 	propose  func(ctx context.Context, c command.Command) (machine.Reply, error)
 	direct   func()          // called by ProposeAsync on the caller's goroutine; may be nil
 	members  []member.Member // returned by Members; if nil, those of the machine
@@ -64,6 +66,7 @@ const (
 func newFakeNode(t testing.TB) *fakeNode {
 	f := &fakeNode{machine: openMachine(t), refusing: make(chan struct{})}
 	f.hub = watch.New(f.machine.KV(), watch.Options{})
+	f.tenants = tenancy.NewLedger(f.machine)
 	f.propose = func(context.Context, command.Command) (machine.Reply, error) { return machine.Reply{Revision: 7}, nil }
 	f.mu.status = node.Status{Leader: fakeMember, Term: 3, Index: 20, Applied: 19}
 	f.members = []member.Member{{ID: fakeMember, Name: "default", PeerURLs: []string{"http://localhost:2380"},
@@ -81,6 +84,7 @@ func (f *fakeNode) AwaitState(ctx context.Context, met func() bool) error {
 }
 func (f *fakeNode) Sizes() mvcc.Sizes                  { return mvcc.Sizes{Disk: 4096, InUse: 1024, Live: 512} }
 func (f *fakeNode) Watch() *watch.Hub                  { return f.hub }
+func (f *fakeNode) Tenants() *tenancy.Ledger           { return f.tenants }
 func (f *fakeNode) KV() *mvcc.Store                    { return f.machine.KV() }
 func (f *fakeNode) Leases() *lease.Table               { return f.machine.Leases() }
 func (f *fakeNode) LeaseDeadline(l lease.Lease) uint64 { return l.Deadline }

@@ -50,19 +50,23 @@ func (s *Server) secondsLeft(l lease.Lease) int64 {
 }
 
 // readLeases is a linearizable read of the list of all leases. During a migration the source cluster answers, as long
-// as it owns the leases.
-func (s *Server) readLeases(ctx context.Context) (ids []ident.LeaseID, err error) {
+// as it owns the leases. They then have only their ids, and the owners that this cluster knows.
+func (s *Server) readLeases(ctx context.Context) (all []lease.Lease, err error) {
+	var ids []ident.LeaseID
 	fromSource := false
 	if s.front != nil {
 		ids, fromSource, err = s.front.SourceLeases(ctx)
 	} else {
 		err = s.readIndex(ctx)
 	}
-	if fromSource || err != nil {
-		return ids, err
+	if err != nil {
+		return nil, err
 	}
-	for _, l := range s.node.Leases().All() {
-		ids = append(ids, l.ID)
+	if !fromSource {
+		return s.node.Leases().All(), nil
 	}
-	return ids, nil
+	for _, id := range ids {
+		all = append(all, lease.Lease{ID: id, Owner: s.leaseOwner(id)})
+	}
+	return all, nil
 }

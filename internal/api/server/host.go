@@ -16,6 +16,7 @@ import (
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/invariant"
 	"holdfast/internal/lib/listener"
+	"holdfast/internal/lib/metric"
 	"holdfast/internal/lib/throttle"
 	"holdfast/internal/state/auth"
 	"holdfast/internal/state/command"
@@ -59,6 +60,13 @@ func (h *Host) Register(service *grpc.ServiceDesc, handlers any, rules Rules) {
 	invariant.Check(h.s.Ports == nil, "%s is registered after the ports were created", service.ServiceName)
 	h.s.register(service, handlers, rules)
 }
+
+// Collect adds metrics to /metrics. Only Options.Extend may call it.
+func (h *Host) Collect(report func(metric.Report)) { metric.Collect(h.s.registry, report) }
+
+// EachPeriod has do called at the end of each period of the record, always by the same goroutine. Only Options.Extend
+// may call it.
+func (h *Host) EachPeriod(do func()) { h.s.eachPeriod = append(h.s.eachPeriod, do) }
 
 // Header returns the header of a response. A revision of 0 is left out.
 func (h *Host) Header(revision ident.Revision) *holdfastpb.ResponseHeader {

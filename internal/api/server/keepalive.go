@@ -13,6 +13,7 @@ import (
 	"holdfast/internal/lib/clientkind"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
+	"holdfast/internal/state/machine"
 )
 
 // keepAliveCall is a stream of Lease.LeaseKeepAlive. The goroutine that reads the connection authorises each request,
@@ -54,8 +55,8 @@ func (k *keepAliveCall) Receive(request []byte) {
 	}
 }
 
-// serve renews the lease of a LeaseKeepAliveRequest if the caller may do so. The error is a gRPC status, and means that
-// nothing was done. A denial is certain only with mayWait.
+// serve renews the lease of a LeaseKeepAliveRequest if the caller may do so. An error means that nothing was done. Only
+// with mayWait is it certain, and a gRPC status.
 func (k *keepAliveCall) serve(request []byte, mayWait bool) error {
 	if k.renewals.Finished() {
 		return nil
@@ -65,6 +66,12 @@ func (k *keepAliveCall) serve(request []byte, mayWait bool) error {
 		return rpcerror.Malformed(err)
 	}
 	if k.s.node.Auth().Snapshot().Enabled() {
+		if k.s.mayLackOwner(id) {
+			if !mayWait {
+				return machine.ErrLeaseNotFound // Receive tries again on a goroutine that may wait
+			}
+			k.s.Access.CatchUp(k.ctx)
+		}
 		err = k.s.Access.AuthoriseRenewal(k.ctx, access.AsApplied, id)
 		if err == nil {
 			k.keepTokenAlive(id)

@@ -120,6 +120,9 @@ func (s *Server) leaseTimeToLive(ctx context.Context, request []byte) (*answer, 
 			return nil, rpcerror.Status(err)
 		}
 	}
+	if err := who.Users.AllowLease(who.ID.Name, s.leaseOwner(r.ID)); err != nil {
+		return nil, rpcerror.Status(err)
+	}
 	body := command.AppendNumber(nil, fieldLeaseID, int64(r.ID))
 	if !exists {
 		return s.newAnswer(revision, command.AppendNumber(body, fieldTTL, -1)), nil
@@ -188,7 +191,6 @@ func (s *Server) leaseLeases(ctx context.Context, request []byte) (*answer, erro
 	if err != nil {
 		return nil, s.readFailed(err)
 	}
-	// The caller must be allowed to read every key that is attached to a lease now.
 	who, err := access.AuthoriseAsApplied(ctx, s.Access, &r)
 	if err != nil {
 		return nil, rpcerror.Status(err)
@@ -196,14 +198,29 @@ func (s *Server) leaseLeases(ctx context.Context, request []byte) (*answer, erro
 	revision := int64(s.node.KV().Revision())
 	const statusBytes = 2 + 1 + binary.MaxVarintLen64
 	body := make([]byte, 0, len(all)*statusBytes)
-	for _, id := range all {
-		one := command.LeaseTimeToLive{ID: id, Keys: true}
-		if err := who.Users.Allow(who.ID, &one, s.leaseKeys); err != nil {
+	for _, l := range all {
+		if listed, err := s.listsLease(who, l); err != nil {
 			return nil, rpcerror.Status(err)
+		} else if !listed {
+			continue
 		}
 		var inner [1 + binary.MaxVarintLen64]byte
 		body = protowire.AppendTag(body, fieldLeases, protowire.BytesType)
-		body = protowire.AppendBytes(body, command.AppendNumber(inner[:0], fieldStatusID, int64(id)))
+		body = protowire.AppendBytes(body, command.AppendNumber(inner[:0], fieldStatusID, int64(l.ID)))
 	}
 	return s.newAnswer(revision, body), nil
+}
+
+// listsLease reports whether a caller's list has a lease. The owner of a lease alone decides that. For other leases
+// etcd's rule holds: the list fails unless the caller may read all their keys. For a tenant such a lease is only left
+// out, because its list would never work.
+func (s *Server) listsLease(who access.Caller, l lease.Lease) (bool, error) {
+	if l.Owner != "" {
+		return who.Users.AllowLease(who.ID.Name, l.Owner) == nil, nil
+	}
+	err := who.Users.Allow(who.ID, &command.LeaseTimeToLive{ID: l.ID, Keys: true}, s.leaseKeys)
+	if errors.Is(err, auth.ErrPermissionDenied) && who.Users.Tenant(who.ID.Name) != nil {
+		return false, nil
+	}
+	return err == nil, err
 }

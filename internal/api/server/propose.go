@@ -45,6 +45,9 @@ func propose[R access.Proposable](ctx context.Context, s *Server, k command.Kind
 func proposeReply[R access.Proposable](ctx context.Context, s *Server, k command.Kind, request *R, payload []byte) (machine.Reply, error) {
 	return s.proposeBuilt(ctx, func() (command.Command, error) {
 		c, err := authorisedCommand(ctx, s, access.Current, k, request, payload)
+		if err == nil {
+			err = s.checkLimits(ctx, c.User, request)
+		}
 		c.Demand = demandOf(ctx, &command.Demand{Client: command.ClientIn(ctx)}, request)
 		return c, err
 	})

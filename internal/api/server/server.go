@@ -36,6 +36,7 @@ import (
 	"sync"
 
 	"github.com/prometheus/client_golang/prometheus"
+	dto "github.com/prometheus/client_model/go"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
@@ -49,6 +50,7 @@ import (
 	"holdfast/internal/api/requestmem"
 	"holdfast/internal/cluster/health"
 	"holdfast/internal/cluster/node"
+	"holdfast/internal/cluster/tenancy"
 	"holdfast/internal/cluster/watch"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/listener"
@@ -87,6 +89,8 @@ type Node interface {
 	// LeaseDeadline returns the deadline of an existing lease, including renewals that were answered and
 	// are not applied yet.
 	LeaseDeadline(lease.Lease) uint64
+	// Tenants returns the counters of the tenants.
+	Tenants() *tenancy.Ledger
 	// Watch returns the hub of watchers.
 	Watch() *watch.Hub
 	// ProposeAsync is Propose for a caller that does not block. The reply goes to caller, perhaps
@@ -148,6 +152,7 @@ type Server struct {
 
 	methods        []*method          // every registered RPC, in the order of registration
 	byName         map[string]*method // by their full names
+	eachPeriod     []func()           // see Host.EachPeriod
 	services       []*grpc.ServiceDesc
 	unaryVersions  clientVersions
 	streamVersions clientVersions
@@ -181,7 +186,7 @@ func New(n Node, o Options) *Server {
 	s.front, _ = n.(Front)
 	s.Access = access.New(n, access.Options{
 		Tokens: o.Tokens, Naming: o.Naming, BcryptCost: int(o.Settings.BcryptCost),
-		Logger: o.Logger, Audit: o.Audit, LeaseKeys: s.leaseKeys,
+		Logger: o.Logger, Audit: o.Audit, LeaseKeys: s.leaseKeys, LeaseOwner: s.leaseOwner,
 	})
 	s.grpcHealth.verdict = s.Verdict
 	s.requestMemory = requestmem.NewBudget(max(o.Settings.MaxPendingBytes, minRequests*int64(o.Settings.MaxRequestBytes+ports.OverheadBytes)))
@@ -197,7 +202,7 @@ func New(n Node, o Options) *Server {
 	s.monitor = newStreamMonitor(s)
 	s.stats = callstats.New(n, callstats.Options{
 		Access: s.Access, Record: o.Record, Metrics: o.Metrics, Stopping: s.stopping,
-		Describe: describe, StreamLoads: s.monitor.streamLoads, Gathered: (&maintenanceServer{s: s}).recordFindings,
+		Describe: describe, StreamLoads: s.monitor.streamLoads, Gathered: s.endPeriod,
 	})
 	s.readTxnTimes.label = "ReadonlyTxn"
 	s.health = newHealthChecks(s)
@@ -251,6 +256,14 @@ func (s *Server) GracefulStop(ctx context.Context) {
 	s.Ports.GracefulStop(ctx)
 	s.large.stop()
 	s.stats.Wait(ctx)
+}
+
+// endPeriod gets the metrics at the end of each period of the record.
+func (s *Server) endPeriod(metrics []*dto.MetricFamily) {
+	(&maintenanceServer{s: s}).recordFindings(metrics)
+	for _, do := range s.eachPeriod {
+		do()
+	}
 }
 
 // currentHeader returns a response header with the current revision and term.

@@ -255,9 +255,12 @@ func (w *watchCall) createWatch(f access.Freshness, r *pb.WatchCreateRequest) er
 	if f != access.AsApplied && w.cannotJudgeToken() {
 		return errStreamMoves
 	}
-	switch err := w.s.authoriseWatch(ctx, f, q.Interval); {
+	switch user, err := w.s.authoriseWatch(ctx, f, q.Interval); {
 	case err == nil:
 		w.authorised.Store(true)
+		if err := w.checkLimit(user, f != access.AsApplied); err != nil {
+			return err // the stream ends, because some clients ignore a cancelled watch
+		}
 		if w.stay > 0 && (q.Start == 0 || q.Start > w.s.node.KV().Revision()+1) {
 			w.resumes.Store(false)
 		}
@@ -290,14 +293,15 @@ func (w *watchCall) cannotJudgeToken() bool {
 	return w.s.Access.ReadOwnIndex(soon) != nil
 }
 
-// authoriseWatch checks whether the caller may watch iv. Its error has the text that clients expect.
-func (s *Server) authoriseWatch(ctx context.Context, f access.Freshness, iv command.Interval) error {
-	_, err := access.AuthoriseBy(ctx, s.Access, f, &auth.Read{Interval: iv})
+// authoriseWatch checks whether the caller may watch iv, and returns its user. Its error has the text that clients
+// expect.
+func (s *Server) authoriseWatch(ctx context.Context, f access.Freshness, iv command.Interval) (user string, _ error) {
+	who, err := access.AuthoriseBy(ctx, s.Access, f, &auth.Read{Interval: iv})
 	switch {
 	case err == nil:
-		return nil
+		return who.ID.Name, nil
 	case errors.Is(err, auth.ErrInvalidToken), errors.Is(err, auth.ErrOldRevision), errors.Is(err, auth.ErrUserEmpty):
-		return rpcerror.Status(err)
+		return "", rpcerror.Status(err)
 	}
-	return rpctypes.ErrGRPCPermissionDenied
+	return "", rpctypes.ErrGRPCPermissionDenied
 }

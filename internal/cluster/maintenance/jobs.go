@@ -12,6 +12,7 @@ import (
 	"go.uber.org/zap"
 
 	"holdfast/internal/cluster/space"
+	"holdfast/internal/cluster/tenancy"
 	"holdfast/internal/lib/clock"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/throttle"
@@ -47,6 +48,7 @@ type Jobs struct {
 	db      *store.DB
 	kv      *mvcc.Store
 	machine *machine.Machine
+	tenants *tenancy.Ledger
 
 	wakeSweeper, wakeMeter, wakeReclaimer, wakeIndexer chan struct{}
 
@@ -68,10 +70,10 @@ const defaultSweepPause = 10 * time.Millisecond
 
 // NewJobs returns the jobs for the store of j. ctx must end with store.ErrReplaced when the store is replaced, and with
 // ErrStopped when the node stops.
-func NewJobs(ctx context.Context, c JobsConfig, m *machine.Machine) *Jobs {
+func NewJobs(ctx context.Context, c JobsConfig, m *machine.Machine, tenants *tenancy.Ledger) *Jobs {
 	token := func() chan struct{} { return make(chan struct{}, 1) }
 	j := &Jobs{
-		c: c, ctx: ctx, db: m.DB(), kv: m.KV(), machine: m, turn: token(),
+		c: c, ctx: ctx, db: m.DB(), kv: m.KV(), machine: m, tenants: tenants, turn: token(),
 		wakeSweeper: token(), wakeMeter: token(), wakeReclaimer: token(), wakeIndexer: token(),
 	}
 	j.garbage.Store(new(space.Garbage))
@@ -92,6 +94,9 @@ func (j *Jobs) Run() {
 	once := make(chan struct{}, 1)
 	wakeup.Signal(once)
 	jobs.Go(func() { j.repeat("key counter", "count the sizes of the keys", once, j.countKeys) })
+	jobs.Go(func() {
+		j.repeat("tenant counter", "count the sizes of tenants", j.tenants.Uncounted(), j.countTenants)
+	})
 	<-j.ctx.Done()
 	jobs.Wait()
 }
@@ -234,6 +239,15 @@ func (j *Jobs) countKeys() error {
 		work.Pause(j.ctx)
 		return j.ctx.Err()
 	})
+}
+
+// countTenants counts the sizes of the tenants that are new to this store.
+func (j *Jobs) countTenants() error {
+	if j.c.Damaged() {
+		return nil // the store that replaces a damaged one is counted
+	}
+	work := j.c.Writers.Work(throttle.Maintenance)
+	return j.tenants.Count(j.ctx, func() { work.Pause(j.ctx) })
 }
 
 // index fills the index of keys, with pauses while writers wait. The applier creates that index when its searches

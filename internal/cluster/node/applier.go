@@ -87,6 +87,7 @@ func (a *applier) run() error {
 				zap.Duration("expected-duration", a.settings.WarningApplyDuration),
 				zap.Uint64("up-to-index", uint64(applied.Position.Index)), zap.Int64("revision", int64(applied.Revision)))
 		}
+		a.shared.Tenants().Applied() // first, so that a linearizable read finds the counters of this batch
 		a.shared.applied.Store(&applied)
 		a.space.noteKeys()
 		a.peers.checkChanged()
@@ -133,7 +134,7 @@ func (a *applier) run() error {
 				}
 				a.readAhead(work)
 				a.space.countSmallWrites(work)
-				local.PrevKV = a.hub.WantsPrevKV()
+				local.PrevKV, local.Meter = a.hub.WantsPrevKV(), a.shared.Tenants()
 				before := a.shared.applied.Load().Position
 				err := a.replica.ApplyWork(work, local, deliver)
 				if err == nil {

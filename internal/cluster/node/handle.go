@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"holdfast/internal/cluster/maintenance"
+	"holdfast/internal/cluster/tenancy"
 	"holdfast/internal/state/machine"
 	"holdfast/internal/state/mvcc"
 	"holdfast/internal/storage/store"
@@ -19,14 +20,15 @@ type Handle struct {
 	ctx    context.Context
 	cancel context.CancelCauseFunc
 
-	jobs *maintenance.Jobs
+	jobs    *maintenance.Jobs
+	tenants *tenancy.Ledger
 }
 
 // newHandle returns the handle of the store of m.
 func newHandle(life context.Context, jobs maintenance.JobsConfig, m *machine.Machine) *Handle {
-	h := &Handle{DB: m.DB(), KV: m.KV()}
+	h := &Handle{DB: m.DB(), KV: m.KV(), tenants: tenancy.NewLedger(m)}
 	h.ctx, h.cancel = context.WithCancelCause(life)
-	h.jobs = maintenance.NewJobs(h.ctx, jobs, m)
+	h.jobs = maintenance.NewJobs(h.ctx, jobs, m, h.tenants)
 	return h
 }
 
@@ -62,5 +64,8 @@ func (h *Handle) Release() { h.DB.Leave() }
 func (h *Handle) Err() error { return context.Cause(h.ctx) }
 
 // KV returns the keys of the current store, for readers. Its views and reads hold the store by themselves. Callers
-// must not keep the result, but call KV each time. The same holds for Leases and Auth.
+// must not keep the result, but call KV each time. The same holds for Leases, Auth and Tenants.
 func (p *published) KV() *mvcc.Store { return p.current.Load().KV }
+
+// Tenants returns the counters of the tenants in the current store.
+func (p *published) Tenants() *tenancy.Ledger { return p.current.Load().tenants }

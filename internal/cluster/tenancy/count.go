@@ -3,32 +3,29 @@ package tenancy
 import (
 	"context"
 	"errors"
+	"runtime"
 
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/mvcc"
 )
 
-// Count scans the prefix of each tenant whose size is not known, also of those that are added later, until ctx ends. It
-// runs beside the applier. The caller must keep the store open. rest is called regularly and may block. The errors are
-// those of ctx and failures of the store.
+// Uncounted receives a value when Count may have work.
+func (l *Ledger) Uncounted() <-chan struct{} { return l.uncounted }
+
+// Count scans the prefix of each tenant whose size is not known. It runs beside the applier. The caller must keep the
+// store open. rest is called regularly and may block. The errors are those of ctx and failures of the store.
 func (l *Ledger) Count(ctx context.Context, rest func()) error {
-	for {
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-l.uncounted:
+	for _, a := range l.uncountedAccounts() {
+		err := l.count(ctx, a, rest)
+		for errors.Is(err, mvcc.ErrCompacted) && ctx.Err() == nil {
+			runtime.Gosched() // the applier is about to call Applied
+			err = l.count(ctx, a, rest)
 		}
-		for _, a := range l.uncountedAccounts() {
-			err := mvcc.ErrCompacted
-			for errors.Is(err, mvcc.ErrCompacted) && ctx.Err() == nil {
-				err = l.count(ctx, a, rest)
-				rest()
-			}
-			if err != nil {
-				return err
-			}
+		if err != nil {
+			return err
 		}
 	}
+	return nil
 }
 
 func (l *Ledger) uncountedAccounts() (list []*account) {

@@ -20,7 +20,7 @@ type Ledger struct {
 	machine   *machine.Machine
 	opened    time.Time
 	accounts  atomic.Pointer[accounts] // nil without tenants
-	uncounted chan struct{}            // wakes Count
+	uncounted chan struct{}            // see Uncounted
 
 	// These belong to the applier.
 	users   *auth.Snapshot // from which accounts were made

@@ -105,10 +105,12 @@ func (r *rig) apply(entries ...[]byte) {
 
 func (r *rig) do(requests ...any) { r.apply(r.entry(requests...)) }
 
-// countAll does what Count does when it is woken.
+// countAll counts as the maintenance does: only when the ledger asks for it.
 func (r *rig) countAll(rest func()) {
-	for _, a := range r.uncountedAccounts() {
-		r.must(r.count(context.Background(), a, rest))
+	select {
+	case <-r.Uncounted():
+		r.must(r.Count(context.Background(), rest))
+	default:
 	}
 }
 

@@ -85,6 +85,7 @@ type Hub struct {
 		absent     absentWatchers
 		streams    int
 		clients    map[string]*usage // by connection
+		tenants    map[string]int    // the number of watchers; see Stream.CountFor
 		watchers   int
 		cost       int64 // memory of all watchers, see costOf
 	}
@@ -136,6 +137,7 @@ func New(kv *mvcc.Store, o Options) *Hub {
 	h.mu.ring.limit, h.mu.ring.maxBytes = o.RingBytes, o.RingMaxBytes
 	h.mu.ring.reset(h.mu.rev + 1)
 	h.mu.clients = make(map[string]*usage)
+	h.mu.tenants = make(map[string]int)
 	return h
 }
 

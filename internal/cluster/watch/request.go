@@ -103,6 +103,7 @@ func (h *Hub) removeWatcher(w *Watcher) {
 	h.mu.watchers--
 	s.usage.cost -= costOf(w.interval)
 	s.usage.watchers--
+	s.countForTenant(-1)
 	h.counts.watchers.Add(-1)
 	if w.prevKV {
 		h.counts.prevKV.Add(-1)
@@ -179,6 +180,7 @@ func (s *Stream) register(r *Request) *Watcher {
 	s.mu.maxStart = max(s.mu.maxStart, w.start)
 	s.usage.cost += costOf(w.interval)
 	s.usage.watchers++
+	s.countForTenant(1)
 	s.hub.mu.cost += costOf(w.interval)
 	s.hub.mu.watchers++
 	s.hub.counts.watchers.Add(1)

@@ -45,6 +45,7 @@ type Stream struct {
 	hub    *Hub
 	client string // names the connection
 	usage  *usage // of that connection
+	tenant string // see CountFor; guarded by the hub's lock
 	ready  chan struct{}
 	notify func() // called instead of signalling ready, if set
 

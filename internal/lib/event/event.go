@@ -42,6 +42,7 @@ const (
 	Operation    Kind = "operation" // an administrator's call
 	Access       Kind = "access"    // a change that can lock clients out, or that grants the role root
 	Throttled    Kind = "throttled"
+	Tenant       Kind = "tenant" // it is near or at a limit
 	Refused      Kind = "refused"
 	Errors       Kind = "errors"
 	Load         Kind = "load"

@@ -78,13 +78,16 @@ func (q *leaseSearch) matches(key []byte) bool { return bytes.Contains(bytes.ToL
 
 // find returns the matching leases, ordered by deadline. An ID lets its holder renew the lease, so a caller sees only
 // the IDs that Range would also show: those of keys that the caller may read. Whoever may read all keys sees all leases.
+// But only its owner and root see the lease of a tenant, with or without keys.
 func (q *leaseSearch) find() ([]lease.Lease, error) {
 	seesAll := q.Readable.Cover(command.Interval{Shape: command.From, Start: []byte{0}})
 	var all []lease.Lease
 	err := lease.EachRecord(q.View.Snapshot(), func(l lease.Lease) error {
 		latest, _ := q.host.Node.Leases().Get(l.ID) // the record may lack the last renewal
 		l.Deadline = max(l.Deadline, latest.Deadline)
-		all = append(all, l)
+		if q.who.Users.AllowLease(q.who.ID.Name, l.Owner) == nil {
+			all = append(all, l)
+		}
 		return q.ctx.Err()
 	})
 	slices.SortFunc(all, lease.ByDeadline)
@@ -101,13 +104,14 @@ func (q *leaseSearch) find() ([]lease.Lease, error) {
 	digits := string(q.text)
 	return slices.DeleteFunc(all, func(l lease.Lease) bool {
 		matches, visible := anyKeyMatches[l.ID]
-		return !matches && !((visible || seesAll) && strings.Contains(fmt.Sprintf("%016x", uint64(l.ID)), digits))
+		visible = visible || seesAll || l.Owner != "" // others' leases are left out above
+		return !matches && !(visible && strings.Contains(fmt.Sprintf("%016x", uint64(l.ID)), digits))
 	}), err
 }
 
 // describe returns a lease with some of its keys. Those that match the text come first.
 func (q *leaseSearch) describe(l lease.Lease) (*holdfastpb.LeaseSummary, error) {
-	one := &holdfastpb.LeaseSummary{Id: int64(l.ID), Ttl: l.TTL, Seconds: q.host.SecondsLeft(l)}
+	one := &holdfastpb.LeaseSummary{Id: int64(l.ID), Ttl: l.TTL, Seconds: q.host.SecondsLeft(l), Owner: l.Owner}
 	var matching, others [][]byte
 	err := lease.EachKey(q.View.DB(), q.View.Snapshot(), l.ID, func(key []byte) bool {
 		if q.Readable.Contain(string(key)) {

@@ -115,6 +115,9 @@ func (b *browseCall) queue(name string, leases []ident.LeaseID) (*holdfastpb.Que
 			return nil, err
 		}
 		l, _ := b.host.Node.Leases().Get(id) // one that has ended since the view has no time left
+		if b.who.Users.AllowLease(b.who.ID.Name, l.Owner) != nil {
+			l = lease.Lease{} // the key shows the id, but the time is for the owner
+		}
 		if walk.Seek(key) {
 			row := walk.Row()
 			queue.Contenders = append(queue.Contenders, &holdfastpb.Contender{

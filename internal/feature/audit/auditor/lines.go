@@ -100,12 +100,12 @@ func (t *lineBuilder) fillChange(l *auditlog.Line, n *changelog.Record, c *chang
 	for _, lease := range c.Leases[:min(len(c.Leases), auditlog.MaxKeys)] {
 		l.Leases = append(l.Leases, fmt.Sprintf("%x", uint64(lease.ID)))
 	}
-	revisions := []ident.Revision{c.Revision}
-	if c.Kind == command.KindLeaseExpire {
-		revisions = revisions[:0]
-		for _, lease := range c.Leases {
-			revisions = append(revisions, lease.Revision)
-		}
+	var revisions []ident.Revision // a command that ends several leases has one for each
+	for _, lease := range c.Leases {
+		revisions = append(revisions, lease.Revision)
+	}
+	if !slices.Contains(revisions, c.Revision) {
+		revisions = append(revisions, c.Revision)
 	}
 	count, outside := 0, false
 	least, greatest := t.least[:0], t.greatest[:0]
@@ -138,7 +138,8 @@ func (t *lineBuilder) fillChange(l *auditlog.Line, n *changelog.Record, c *chang
 		l.KeyCount = count
 		l.SetBounds(least, greatest)
 	}
-	return count > 0 && !outside, nil
+	changesAccess := c.Kind == command.KindAuth || c.Kind == command.KindTenant // the end of a tenant also deletes keys
+	return count > 0 && !outside && !changesAccess, nil
 }
 
 func (f *filter) covers(key []byte) bool {
@@ -193,6 +194,10 @@ func describe(c *changelog.Command, name func(ident.MemberID) string) (method, r
 	case command.KindAuth:
 		if r, _, err := command.DecodeAuthChange(c.Request); err == nil {
 			method, request = authMethods[r.Op], describeAuth(&r)
+		}
+	case command.KindTenant:
+		if r, _, err := command.DecodeTenantChange(c.Request); err == nil {
+			method, request = describeTenant(&r)
 		}
 	case command.KindMemberPublish:
 		if r, _, err := command.DecodeMemberPublish(c.Request); err == nil {
@@ -267,6 +272,30 @@ func describeFollow(r *command.Follow) string {
 		return fmt.Sprintf("lower_fence:%x", r.Fence)
 	}
 	return ""
+}
+
+// describeTenant returns the method and the arguments of a change of a tenant.
+func describeTenant(r *command.TenantChange) (method, request string) {
+	request = fmt.Sprintf("name:%q", r.Name)
+	if r.Op == command.TenantRemove {
+		return "TenantRemove", fmt.Sprintf("%s delete_keys:%v", request, r.DeleteKeys)
+	}
+	if len(r.Prefix) > 0 {
+		request += fmt.Sprintf(" prefix:%q", r.Prefix)
+	}
+	limit := func(name string, value int64) {
+		if value != command.Unchanged {
+			request += fmt.Sprintf(" %s:%d", name, value)
+		}
+	}
+	limit("size", r.Limits.Size)
+	limit("rate", r.Limits.Rate)
+	limit("leases", r.Limits.Leases)
+	limit("watches", r.Limits.Watches)
+	if r.Op == command.TenantSet {
+		return "TenantSet", request
+	}
+	return "TenantAdd", request
 }
 
 func describeAuth(r *command.AuthChange) string {

@@ -115,6 +115,10 @@ func (f *Front) authorize(ctx context.Context, c *command.Command) (refused, err
 		err = errors.Join(err, f.Node.Leases().Keys(id, yield))
 	}
 	for id := range leases {
+		l, _ := f.Node.Leases().Get(id) // a lease from before a failback keeps its owner
+		if refused = users.AllowLease(c.User, l.Owner); refused != nil {
+			break
+		}
 		if refused = users.Allow(auth.Identity{Name: c.User, Revision: users.Revision()}, &command.LeaseRevoke{ID: id}, attached); refused != nil {
 			break
 		}
