@@ -18,6 +18,8 @@ func (m *Member) reportMetrics(r metric.Report) {
 	setting("heartbeat-interval", c.HeartbeatInterval.Seconds())
 	setting("unsafe-no-fsync", metric.Bool(c.UnsafeNoFsync))
 	setting("auto-compaction", metric.Bool(c.AutoCompactionRetention != "0" && c.AutoCompactionRetention != "" || c.AutoCompactionRetentionRevisions > 0))
+	retention, _ := c.Compaction()
+	setting("auto-compaction-retention", retention.Seconds())
 	setting("min-free-bytes", float64(m.node.MinFreeBytes))
 	begun := !m.core.Versions().New()
 	versions := m.core.Versions().Status()

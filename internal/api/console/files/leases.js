@@ -11,7 +11,7 @@ const queuesShown = '20'
 const delay = 250 // ms between a keystroke and the search
 const orders = ['Expires first', 'Expires last', 'ID'] // by their numbers in LeasesRequest
 
-/** @typedef {{id: string, ttl?: string, seconds?: string, keys?: string[], all_keys?: string}} Lease see LeaseSummary in browse.proto */
+/** @typedef {{id: string, ttl?: string, seconds?: string, keys?: string[], all_keys?: string, owner?: string}} Lease see LeaseSummary in browse.proto */
 
 /** @param {string} rest the query: q for the search, order, and page from 1 */
 export function leases(rest) {
@@ -74,8 +74,10 @@ function leaseList(query) {
 
 /** @type {(list: Lease[], look: () => unknown) => HTMLElement} */
 function rows(list, look) {
-  const columns = [['Lease ID'], ['Expires in', 'number'], ['TTL', 'number'], ['Keys', 'main'], api.session.editing ? [''] : null]
-  return table(columns, list.map(l => row(columns, [el('span', { class: 'name' }, leaseID(l.id)), lasting(l.seconds ?? 0), lasting(l.ttl), keysOf(l),
+  const owner = list.some(l => l.owner) ? ['Tenant'] : null
+  const columns = [['Lease ID'], ['Expires in', 'number'], ['TTL', 'number'], owner, ['Keys', 'main'], api.session.editing ? [''] : null]
+  return table(columns, list.map(l => row(columns, [el('span', { class: 'name' }, leaseID(l.id)), lasting(l.seconds ?? 0), lasting(l.ttl),
+    shown(l.owner ?? ''), keysOf(l),
     button('Revoke', () => revoke(l, look), { class: 'quiet' })])))
 }
 

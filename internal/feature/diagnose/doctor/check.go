@@ -46,6 +46,7 @@ func checkAll(f *facts) *findingList {
 	}
 	f.checkContent(r)
 	f.checkTokens(r, members)
+	checkTenants(r, members)
 	r.sorted()
 	return r
 }

@@ -149,6 +149,10 @@ var memberConditions = []Condition{
 		"Look for clients that do not read their watches fast enough, or that start watches at very old revisions."},
 	{"no-compaction", Warning, "The history is never compacted: {endpoint} keeps {revisions} revisions and has no auto-compaction.",
 		"Set --auto-compaction-retention=1h on every member, or have a client compact, as Kubernetes does."},
+	{"tenants-without-compaction", Warning,
+		"The cluster has tenants, but there is no compaction by time at {endpoints}.",
+		"Set --auto-compaction-retention=1h on every member, with --auto-compaction-mode=periodic. " +
+			"Otherwise one tenant's history can fill the disk for all."},
 	{"advertised-localhost", Warning, "The member {name} advertises {url} to clients, which works only for clients on the same machine.",
 		"Set --advertise-client-urls to an address that clients on other machines can reach."},
 	{"peer-localhost", Warning, "The member {name} has the peer URL {url}, which only members on the same machine reach.",

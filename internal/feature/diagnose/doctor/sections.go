@@ -75,6 +75,7 @@ var sections = []struct {
 		"certificate-ended", "certificate-not-begun", "certificate-names", "certificate-untrusted",
 		"certificate-invalid", "certificate-ending", "tls-files-unusable", "peer-certificate-usage"}},
 	{"operations/security.md#tokens", []string{"many-tokens"}},
+	{"operations/tenants.md#set-the-limits", []string{"tenants-without-compaction"}},
 	{"operations/security.md#audit", []string{"audit-fails"}},
 	{"operations/encryption.md#where-the-key-comes-from", []string{
 		"no-recovery-key", "key-on-data-volume", "key-readable", "directory-key-needed"}},

@@ -28,6 +28,8 @@ type Summary struct {
 	MachineVersion uint32    `json:"machineVersion"`
 
 	Incidents []Incident `json:"incidents,omitempty"` // the newest of each kind; only for the role root
+
+	TenantLimits []TenantLimit `json:"tenantLimits,omitempty"` // those that are nearly or wholly used
 }
 
 // Member is the state of one member.
@@ -140,6 +142,10 @@ func summarize(f *facts) *Summary {
 		{"Archive", f.describeArchive(s.Backups)},
 		{"Following", describeFollowing(s.Following, len(f.overview.GetFences()) > 0)},
 		{"Certificates", f.describeCertificates(s.Members)},
+	}
+	if count := tenantCount(members); count > 0 {
+		s.TenantLimits = tenantLimits(members)
+		s.Facts = append(s.Facts, Fact{"Tenants", describeTenants(count, s.TenantLimits)})
 	}
 	if recoveries := f.describeRecoveries(); recoveries != "" {
 		s.Facts = append(s.Facts, Fact{"Recovered", recoveries})
