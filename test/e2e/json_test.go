@@ -21,7 +21,7 @@ var etcdCommands = []string{"alarm", "auth", "check", "compaction", "completion"
 
 // withoutResult are our commands that only serve, print a manual, or group others.
 var withoutResult = []string{"serve", "dev", "follow keep-etcd", "man",
-	"certificate", "context", "follow", "inspect", "key", "member", "secret", "snapshot", "upgrade"}
+	"certificate", "context", "follow", "inspect", "key", "member", "secret", "snapshot", "tenant", "upgrade"}
 
 // jsonSession runs command lines in a directory of their own, and remembers those that gave JSON.
 type jsonSession struct {
@@ -119,6 +119,13 @@ func (s *jsonSession) askCluster(url, peer string) {
 	for _, line := range []string{"export /", "find k", "history /k", "can ann read /k", "archive", "version", "top"} {
 		s.ask(line, "{")
 	}
+	s.await("user add root --no-password")
+	s.await("auth enable")
+	s.ask("tenant add ben", `"outcome":"created"`)
+	s.ask("tenant set ben --leases=7", `"leases":7`)
+	s.ask("tenant list", `"name":"ben"`)
+	s.ask("tenant remove ben", `"deleted":0`)
+	s.await("auth disable")
 	console := servertest.StartProgram(s.t, s.command("console -w json --secret-file=secret --endpoints="+url))
 	servertest.WaitFor(s.t, "the link", func() bool { return strings.HasSuffix(console.Output(), "\n") })
 	s.check("console", console.Output(), "?ticket=")

@@ -36,6 +36,7 @@ import (
 	"holdfast/internal/cli/client/maintenance"
 	"holdfast/internal/cli/client/members"
 	"holdfast/internal/cli/client/migration"
+	"holdfast/internal/cli/client/tenants"
 	"holdfast/internal/cli/cmdline"
 	"holdfast/internal/cli/connect"
 	"holdfast/internal/cli/output"
@@ -49,7 +50,8 @@ var allowPrefixes = sync.OnceFunc(func() { cobra.EnablePrefixMatching = true })
 func AddTo(root *cobra.Command, v connect.Version, archives ...connect.OpenArchive) {
 	f := &connect.Program{Version: v, Globals: &connect.Globals{}, Archives: archives}
 	commands := append(etcdctlCommands(f), browse.LsCommand(f), browse.FindCommand(f), browse.DuCommand(f), browse.TopCommand(f), browse.CanCommand(f), keyspace.HistoryCommand(f), keyspace.UndeleteCommand(f), backups.BackupCommand(f), migration.VerifyCommand(f), migration.FollowCommand(f), access.AuditCommand(f), members.UpgradeCommand(f), manCommand(f),
-		keyspace.EditCommand(f), keyspace.ExportCommand(f), keyspace.LoadCommand(f), f.ContextCommand())
+		keyspace.EditCommand(f), keyspace.ExportCommand(f), keyspace.LoadCommand(f), f.ContextCommand(),
+		tenants.Command(f))
 	addCompletions(f, commands)
 	for _, c := range commands {
 		if cmdline.NeedsCluster(c) {

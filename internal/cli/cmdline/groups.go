@@ -17,7 +17,7 @@ var commandGroups = []struct {
 		"check", "inspect", "hashkv"}},
 	{"Maintain a cluster:", []string{"member", "move-leader", "upgrade", "downgrade", "compaction", "defrag"}},
 	{"Back up and restore:", []string{"backup", "archive", "restore", "recover", "snapshot"}},
-	{"Secure a cluster:", []string{"secret", "certificate", "key", "auth", "user", "role", "can", "audit"}},
+	{"Secure a cluster:", []string{"secret", "certificate", "key", "auth", "user", "role", "tenant", "can", "audit"}},
 	{"Move from etcd:", []string{"follow", "verify", "import", "make-mirror", "migrate"}},
 	{"Run a proxy:", []string{"gateway", "grpc-proxy"}},
 	{"Help and version:", []string{"help", "options", "man", "completion", "version"}},

@@ -77,7 +77,8 @@ func (c *Connector) Hint(err error, endpoints []string, waited time.Duration) st
 	}
 	if errors.Is(err, rpctypes.ErrNoSpace) { // the error has etcd's text, because clients compare it
 		return fmt.Sprintf("A member has less free disk space than --min-free-bytes, or as much live data as --quota-backend-bytes allows. "+
-			"\"%s\" says which it is, and how to make room.", shell.ToCluster(c.Flags, "status"))
+			"Or a tenant has reached its size. \"%s\" says which it is, and how to make room.",
+			shell.ToCluster(c.Flags, "status"))
 	}
 	if !timedOut(err) {
 		return ""

@@ -95,3 +95,26 @@ func LeasesReply(r *clientv3.LeaseLeasesResponse) Reply {
 		},
 	}
 }
+
+// OwnedLeasesReply lists leases, each with its owner if it has one.
+func OwnedLeasesReply(r *clientv3.LeaseLeasesResponse, owners map[clientv3.LeaseID]string) Reply {
+	leases := []Object{}
+	for _, l := range r.Leases {
+		leases = append(leases, Object{"id": l.ID, "owner": owners[l.ID]})
+	}
+	return Reply{
+		Data: Object{"leases": leases},
+		Simple: func(p *Printer) {
+			p.Line("found %d leases", len(r.Leases))
+			for _, l := range r.Leases {
+				p.Line("%s", strings.TrimSpace(fmt.Sprintf("%016x %s", l.ID, owners[l.ID])))
+			}
+		},
+		table: func(p *Printer) {
+			for _, l := range r.Leases {
+				p.AddRow(fmt.Sprintf("%016x", l.ID), owners[l.ID])
+			}
+			p.EndTable("lease", "owner")
+		},
+	}
+}

@@ -14,6 +14,7 @@ import (
 	"holdfast/internal/cli/cmdline"
 	"holdfast/internal/cli/connect"
 	"holdfast/internal/cli/output"
+	"holdfast/internal/cli/terminal"
 )
 
 // LeaseCommand returns the command lease.
@@ -97,10 +98,32 @@ func leaseTimeToLiveCommand(f *connect.Program) *cobra.Command {
 
 func leaseListCommand(f *connect.Program) *cobra.Command {
 	cmd := &cobra.Command{Use: "list", Short: "List the leases in the order in which they expire"}
+	asked := cmd.Flags().Bool("owners", false, "show the tenant that owns each lease, as at a terminal")
 	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, _ []string) error {
-		return f.Call(cmd, output.UsualFormats, func(ctx context.Context, client *clientv3.Client) (output.Reply, error) {
+		formats := output.UsualFormats
+		if *asked {
+			formats = output.BasicFormats
+		}
+		c, p, err := f.Connect(cmd, formats)
+		if err != nil {
+			return err
+		}
+		// Scripts read etcdctl's output, so they get the owners only if they ask.
+		forPerson := terminal.ScreenOf(cmd, cmd.OutOrStdout()).Terminal && terminal.IsHoldfast(cmd) &&
+			(p.Format == output.Simple || p.Format == output.Table)
+		return c.Call(p, func(ctx context.Context, client *clientv3.Client) (output.Reply, error) {
 			resp, err := client.Leases(ctx)
-			return output.LeasesReply(resp), cmdline.WithExitCode(cmdline.ExitNoConnection, err)
+			if err != nil || !*asked && !forPerson {
+				return output.LeasesReply(resp), cmdline.WithExitCode(cmdline.ExitNoConnection, err)
+			}
+			owners, err := leaseOwners(ctx, client.ActiveConnection())
+			switch {
+			case *asked || len(owners) > 0:
+				return output.OwnedLeasesReply(resp, owners), err
+			case err != nil:
+				cmdline.Warn(cmd, "the owners of the leases are left out: %v", connect.PlainError(ctx, err))
+			}
+			return output.LeasesReply(resp), nil
 		})
 	})
 	return cmd

@@ -1,0 +1,286 @@
+package tenants
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"slices"
+	"unicode/utf8"
+
+	"github.com/spf13/cobra"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/connect"
+	"holdfast/internal/cli/output"
+	"holdfast/internal/holdfastpb"
+	"holdfast/internal/lib/shell"
+)
+
+// addOptions are the flags of "tenant add".
+type addOptions struct {
+	prefix, out   string
+	limits        *holdfastpb.TenantLimits
+	certificate   bool
+	noPassword    bool
+	resetPassword bool
+}
+
+func addCommand(f *connect.Program) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "add <name>...",
+		Short: "Add tenants, and print their passwords or write their credentials files",
+		Long: `Add tenants, and print their passwords or write their credentials files.
+
+A new user gets a generated password. A user that exists becomes a tenant, and keeps its password. A tenant that exists
+keeps its password and limits, so the command can be repeated. Files are never replaced: the password in an existing
+NAME.json is used again.
+
+The default limits are --size=16Mi --rate=64Ki --leases=1000 --watches=1000.`,
+		Example: `  tenant add alice bob --size=16Mi --out=logins
+  tenant add alice --reset-password --out=logins
+  tenant add kube --prefix=/kube/ --size=2Gi --rate=1Mi --leases=unlimited --certificate --out=kube`,
+	}
+	o := addOptions{limits: addLimitFlags(cmd)}
+	flags := cmd.Flags()
+	flags.StringVar(&o.prefix, "prefix", "", "the `prefix` of one tenant's keys, instead of /NAME/")
+	flags.StringVar(&o.out, "out", "", "write the credentials file NAME.json of each tenant to this `directory`")
+	flags.BoolVar(&o.certificate, "certificate", false,
+		"make no password, and write NAME.crt, NAME.key and ca.crt to --out; needs the cluster's secret")
+	flags.BoolVar(&o.noPassword, "no-password", false, "make no password, for a certificate from your own CA")
+	flags.BoolVar(&o.resetPassword, "reset-password", false,
+		"give existing users a new password; that ends their logins and watches")
+	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, names []string) error {
+		if err := cmp.Or(checkNames(cmd, names), o.check(cmd, names)); err != nil {
+			return err
+		}
+		return withSession(f, cmd, func(s *session) error { return (&adder{session: s, addOptions: o}).run(names) })
+	})
+	return cmd
+}
+
+// check refuses flags that do not fit together.
+func (o *addOptions) check(cmd *cobra.Command, names []string) error {
+	for _, name := range []string{"prefix", "out"} {
+		if f := cmd.Flag(name); f.Changed && f.Value.String() == "" {
+			return cmdline.BadArguments("--%s is empty: give a value, or leave it out", name)
+		}
+	}
+	switch {
+	case o.prefix != "" && len(names) > 1:
+		return cmdline.BadArguments("--prefix is for one tenant, because prefixes may not overlap")
+	case !utf8.ValidString(o.prefix):
+		return cmdline.BadArguments("--prefix must be UTF-8 text")
+	case o.certificate && o.out == "":
+		return cmdline.BadArguments("--certificate needs --out, the directory for its files")
+	case o.noPassword && o.out != "" && !o.certificate:
+		return cmdline.BadArguments("with --no-password there is nothing to write to --out; --certificate issues files")
+	case o.resetPassword && !o.usesPasswords():
+		return cmdline.BadArguments("--reset-password cannot be combined with --certificate or --no-password")
+	}
+	return nil
+}
+
+func (o *addOptions) usesPasswords() bool { return !o.certificate && !o.noPassword }
+
+// adder runs "tenant add".
+type adder struct {
+	*session
+	addOptions
+	logins       *loginFiles       // nil unless credentials files are written
+	certificates *certificateFiles // nil without --certificate
+}
+
+// newcomer is one tenant of the command.
+type newcomer struct {
+	name, prefix string
+	password     string // what the user's password shall be; empty if it has none or keeps its own
+	hasFiles     bool   // from an earlier run
+}
+
+func (a *adder) run(names []string) error {
+	newcomers, err := a.plan(names)
+	if err != nil {
+		return err
+	}
+	for i, n := range newcomers {
+		if err := a.add(n, i); err != nil {
+			return about(n.name, err)
+		}
+		if a.printer.Err != nil { // further passwords would be lost too
+			return about(n.name, a.printer.Err)
+		}
+	}
+	if a.usesPasswords() {
+		a.warnIfCertificatesAreRequired()
+	}
+	return nil
+}
+
+// plan chooses the prefixes and passwords, and checks all files before anything is changed.
+func (a *adder) plan(names []string) (newcomers []newcomer, err error) {
+	tenants, err := a.list("")
+	if err != nil {
+		return nil, err
+	}
+	prefixes := map[string]string{}
+	for _, t := range tenants {
+		prefixes[t.Name] = string(t.Prefix)
+	}
+	users, err := request(a.session, a.client.UserList)
+	if err != nil {
+		return nil, err
+	}
+	if a.certificate {
+		a.certificates, err = newCertificateFiles(a.out, a.to)
+	} else if a.out != "" {
+		a.logins, err = newLoginFiles(a.out, a.session)
+	}
+	if err != nil {
+		return nil, err
+	}
+	for _, name := range names {
+		n := newcomer{name: name, prefix: cmp.Or(a.prefix, prefixes[name], "/"+name+"/")}
+		if a.usesPasswords() && (a.resetPassword || !slices.Contains(users.Users, name)) {
+			n.password = rand.Text()
+		}
+		if a.certificates != nil {
+			n.hasFiles, err = a.certificates.exist(name)
+		} else if a.logins != nil {
+			err = a.logins.reuse(&n)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("%w; nothing was changed", err)
+		}
+		newcomers = append(newcomers, n)
+	}
+	return newcomers, nil
+}
+
+// add makes the tenant that has this position in the command, and reports it.
+func (a *adder) add(n newcomer, position int) error {
+	newFile := a.logins != nil && !n.hasFiles
+	if newFile && n.password != "" { // T1
+		if err := a.logins.write(n, position); err != nil {
+			return err
+		}
+	}
+	r, rejected, err := a.send(n)
+	if err != nil {
+		switch {
+		case n.password == "":
+		case rejected && newFile: // the password is nobody's, and this run has written it
+			a.logins.remove(n.name)
+		case !rejected && a.logins == nil:
+			a.print(output.Object{"name": n.name, "outcome": "unknown", "password": n.password},
+				fmt.Sprintf("If the request for %s has taken effect, its password is %s", n.name, n.password))
+		}
+		return err
+	}
+	if newFile && n.password == "" && !r.Tenant.NoPassword {
+		err = a.logins.write(n, position)
+	} else if a.certificates != nil && !n.hasFiles {
+		err = a.certificates.write(n.name)
+	}
+	if err == nil {
+		a.report(n, r)
+	}
+	return err
+}
+
+// send adds the tenant, and makes sure that it has n.password, if there is one. With an error, rejected says that the
+// password has certainly not become the user's.
+func (a *adder) send(n newcomer) (r *holdfastpb.TenantAddResponse, rejected bool, err error) {
+	r, err = request(a.session, func(ctx context.Context) (*holdfastpb.TenantAddResponse, error) {
+		return a.tenants.Add(ctx, &holdfastpb.TenantAddRequest{
+			Name: n.name, Prefix: []byte(n.prefix), Password: n.password, Limits: a.limits})
+	})
+	switch {
+	case err != nil:
+		return nil, refused(err), err
+	case n.password == "" || r.PasswordValid:
+		return r, false, nil
+	case r.Tenant.NoPassword:
+		return nil, true, errors.New("it is a tenant, but its user was made without a password, and cannot get one; " +
+			"use --certificate, or remove the tenant and add it again")
+	case !a.resetPassword && n.hasFiles:
+		return nil, true, fmt.Errorf("it is a tenant, but the password in %s is not its user's; move the file away, "+
+			"or add --reset-password to give the user that password", a.logins.path(n.name))
+	case !a.resetPassword:
+		return nil, true, errors.New("somebody else has just added its user; run the command again")
+	}
+	_, err = request(a.session, func(ctx context.Context) (*clientv3.AuthUserChangePasswordResponse, error) {
+		return a.client.UserChangePassword(ctx, n.name, n.password)
+	})
+	return r, refused(err), err
+}
+
+// outcomes has the word for JSON and the sentence of each outcome.
+var outcomes = map[holdfastpb.TenantAddResponse_Outcome]struct{ word, sentence string }{
+	holdfastpb.TenantAddResponse_CREATED: {"created", "Added the tenant %s at %s."},
+	holdfastpb.TenantAddResponse_ADOPTED: {"adopted", "The user %s is now a tenant at %s."},
+	holdfastpb.TenantAddResponse_EXISTED: {"existed", "The tenant %s exists already, at %s."},
+}
+
+// report prints one line for a tenant. Each is printed at once, because a later failure must not hide a password.
+func (a *adder) report(n newcomer, r *holdfastpb.TenantAddResponse) {
+	outcome := outcomes[r.Outcome]
+	result := output.Object{"name": n.name, "prefix": n.prefix, "outcome": outcome.word, "limits": limitsOf(r.Tenant)}
+	text := fmt.Sprintf(outcome.sentence, n.name, a.printer.Cell([]byte(n.prefix)))
+	verb := "Wrote"
+	if n.hasFiles {
+		verb = "Kept"
+	}
+	switch {
+	case a.certificates != nil:
+		cert, key, ca := a.certificates.paths(n.name)
+		result["certFile"], result["keyFile"], result["caFile"] = cert, key, ca
+		text += fmt.Sprintf(" %s %s and %s, beside %s.", verb, cert, key, ca)
+	case r.Tenant.NoPassword:
+		text += " It has no password, and logs in with a certificate."
+	case a.logins != nil && n.password != "":
+		result["file"] = a.logins.path(n.name)
+		text += fmt.Sprintf(" %s %s.", verb, a.logins.path(n.name))
+	case a.logins != nil:
+		result["file"], result["fileLacksPassword"] = a.logins.path(n.name), true
+		text += fmt.Sprintf(" It keeps its password. %s %s, which lacks that password.", verb, a.logins.path(n.name))
+	case n.password != "":
+		result["password"] = n.password
+		text += " Its password is " + n.password
+	default:
+		text += " It keeps its password."
+	}
+	a.print(result, text)
+	if a.resetPassword && n.hasFiles {
+		cmdline.Warn(a.cmd, "%s has the password of its existing file. For a new one, move that file away first.",
+			n.name)
+	}
+	if differ(r.Tenant, a.limits) {
+		cmdline.Warn(a.cmd, "%s keeps its limits: %s. \"holdfast tenant set\" changes them.",
+			n.name, describeLimits(r.Tenant))
+	}
+}
+
+func (a *adder) print(result output.Object, text string) {
+	if a.printer.Format == output.JSON {
+		a.printer.JSON(result)
+	} else {
+		a.printer.Line("%s", text)
+	}
+}
+
+// warnIfCertificatesAreRequired says so if a password alone lets nobody in.
+func (a *adder) warnIfCertificatesAreRequired() {
+	overview, err := request(a.session, func(ctx context.Context) (*holdfastpb.OverviewResponse, error) {
+		return holdfastpb.NewOverviewClient(a.client.ActiveConnection()).Get(ctx, &holdfastpb.OverviewRequest{})
+	})
+	if err != nil {
+		cmdline.Warn(a.cmd, "it is not known whether the members admit clients without a certificate: %v. \"%s\" "+
+			"checks the cluster.", err, shell.ToCluster(a.to.Flags, "status"))
+	} else if overview.ClientCertificates {
+		cmdline.Warn(a.cmd, "the members require a client certificate, so a password alone lets nobody in. "+
+			"Restart them one at a time with --client-cert-auth=false.")
+	}
+}

@@ -1,0 +1,86 @@
+package tenants
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/connect"
+	"holdfast/internal/lib/directory"
+	"holdfast/internal/lib/tlsconf"
+)
+
+// certificateLife is the default of "certificate issue", which also renews the files.
+const certificateLife = 365 * 24 * time.Hour
+
+// certificateFiles is a directory with tenants' certificates, their keys, and the CA of the members.
+type certificateFiles struct {
+	dir     string
+	secrets *tlsconf.Secrets
+	newCA   []byte // nil if the directory has it
+}
+
+func newCertificateFiles(dir string, to *connect.Connector) (c *certificateFiles, err error) {
+	if to.SecretFile == "" {
+		return nil, cmdline.BadArguments("--certificate needs the cluster's --secret-file; with your own CA, " +
+			"use --no-password, and issue a certificate whose common name is the tenant's name")
+	}
+	c = &certificateFiles{dir: dir}
+	if c.secrets, err = tlsconf.ReadSecrets(to.SecretFile); err != nil {
+		return nil, err
+	}
+	ca, err := tlsconf.TrustOf(to.Spec.Secure.Cacert).Authorities()
+	if err != nil {
+		return nil, err
+	}
+	_, _, path := c.paths("")
+	switch old, err := os.ReadFile(path); {
+	case errors.Is(err, fs.ErrNotExist):
+		c.newCA = ca
+	case err != nil:
+		return nil, err
+	case !bytes.Equal(old, ca):
+		return nil, fmt.Errorf("%s exists with another CA: choose another --out; nothing was changed", path)
+	}
+	return c, nil
+}
+
+func (c *certificateFiles) paths(name string) (cert, key, ca string) {
+	return filepath.Join(c.dir, name+".crt"), filepath.Join(c.dir, name+".key"), filepath.Join(c.dir, "ca.crt")
+}
+
+// exist reports whether an earlier run has written the files of a tenant. It refuses an incomplete set.
+func (c *certificateFiles) exist(name string) (bool, error) {
+	if strings.EqualFold(name, "ca") {
+		return false, fmt.Errorf("the certificate of %s would have the name of the CA's: choose another name", name)
+	}
+	cert, key, ca := c.paths(name)
+	hasCert, hasKey := cmdline.Exists(cert), cmdline.Exists(key)
+	if hasCert != hasKey || hasCert && c.newCA != nil {
+		return false, fmt.Errorf("only some of %s, %s and %s exist: move the first two away, or choose another --out",
+			cert, key, ca)
+	}
+	return hasCert, nil
+}
+
+// write issues a tenant's certificate. A failure loses nothing, because the secret can issue another.
+func (c *certificateFiles) write(name string) error {
+	certPath, keyPath, caPath := c.paths(name)
+	if c.newCA != nil {
+		if err := directory.CreateFile(caPath, c.newCA, 0o644); err != nil {
+			return err
+		}
+		c.newCA = nil
+	}
+	cert, key := c.secrets.Issue(name, true, certificateLife)
+	if err := directory.CreateFile(keyPath, key, 0o600); err != nil {
+		return err
+	}
+	return directory.CreateFile(certPath, cert, 0o644)
+}
