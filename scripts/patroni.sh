@@ -2,32 +2,51 @@
 # Tests Patroni, as packaged by Debian, with two PostgreSQL servers and three Holdfast members. One
 # server becomes the primary. It must stay the primary when a member is killed. When the primary is
 # killed, the other server must take over. Without a majority of members, it must step down until
-# there is one again. The test takes two minutes and needs root. It runs in its own network
-# namespace.
+# there is one again. All that runs twice: on a cluster of its own, and as a tenant beside a real
+# kube-apiserver, which is another. The test takes five minutes and needs root. It runs in its own
+# network namespace.
 set -euo pipefail
 
 if [ "${1:-}" != inside ]; then
 	cd "$(dirname "$0")/.."
 	[ "$(id -u)" = 0 ] || { echo "This needs root: PostgreSQL gets a user and a network of its own." >&2; exit 1; }
-	scripts/packages.sh iproute2 patroni postgresql
+	scripts/packages.sh iproute2 patroni postgresql openssl
+	scripts/kubernetes.sh
+	export PATH=${KUBERNETES:-$PWD/bin/kubernetes/bin}:$PATH
 	work=$(mktemp -d)
 	trap 'rm -rf "$work"' EXIT
 	go build -o "$work/holdfast" ./cmd/holdfast
-	unshare --net --pid --fork --mount-proc "$PWD/scripts/patroni.sh" inside "$work"
+	chmod 755 "$work"
+	for mode in alone shared; do
+		mkdir "$work/$mode"
+		ln "$work/holdfast" "$work/$mode"
+		unshare --net --pid --fork --mount-proc "$PWD/scripts/patroni.sh" inside "$work/$mode" "$mode"
+	done
 	exit
 fi
 
 cd "$2"
+mode=$3
 ip link set lo up
 chmod 755 .
 tools=$(ls -d /usr/lib/postgresql/*/bin | tail -1)
 as() { exec setpriv --reuid=postgres --regid=postgres --clear-groups env HOME="$PWD" "$@"; }
 
+scheme=http flags=() login='' namespace=/service/
+if [ "$mode" = shared ]; then
+	./holdfast secret new secret
+	export HOLDFASTCTL_SECRET_FILE=$PWD/secret
+	scheme=https flags=(--secret-file=secret --auto-compaction-retention=1m)
+fi
+endpoints=$scheme://127.0.0.1:2379,$scheme://127.0.0.1:2479,$scheme://127.0.0.1:2579
+export HOLDFASTCTL_ENDPOINTS=$endpoints
+
 # member starts the member with the number $1.
 member() {
-	local client=http://127.0.0.1:$((2279 + 100 * $1)) peer=http://127.0.0.1:$((2280 + 100 * $1))
+	local client=$scheme://127.0.0.1:$((2279 + 100 * $1)) peer=$scheme://127.0.0.1:$((2280 + 100 * $1))
 	./holdfast serve --name "m$1" --data-dir "m$1" --listen-client-urls "$client" --advertise-client-urls "$client" --listen-peer-urls "$peer" \
-		--initial-advertise-peer-urls "$peer" --initial-cluster m1=http://127.0.0.1:2380,m2=http://127.0.0.1:2480,m3=http://127.0.0.1:2580 >>"m$1.log" 2>&1 &
+		--initial-advertise-peer-urls "$peer" "${flags[@]}" \
+		--initial-cluster "m1=$scheme://127.0.0.1:2380,m2=$scheme://127.0.0.1:2480,m3=$scheme://127.0.0.1:2580" >>"m$1.log" 2>&1 &
 	members[$1]=$!
 }
 
@@ -50,18 +69,55 @@ until_true() {
 primary() { [ "$("$tools/psql" -h 127.0.0.1 -p "543$1" -U postgres -tAc 'select pg_is_in_recovery()')" = f ]; }
 no_primary() { ! primary 1 && ! primary 2; }
 has_row() { [ "$("$tools/psql" -h 127.0.0.1 -p "543$1" -U postgres -tAc 'select n from t')" = 7 ]; }
+kube() { kubectl --kubeconfig=/dev/null --cache-dir=cache --server=https://127.0.0.1:6443 --certificate-authority=apiserver.crt --token=test "$@"; }
+
+# share adds the tenants as docs/operations/tenants.md does, and starts kube-apiserver.
+share() {
+	./holdfast user add root --no-password
+	./holdfast auth enable
+	./holdfast tenant add kube --certificate --out=kube --size=2Gi --rate=1Mi --leases=unlimited --watches=unlimited
+	./holdfast tenant add orders --certificate --out=orders
+	chown -R postgres orders
+	namespace=/orders/ login=", protocol: https, cacert: orders/ca.crt, cert: orders/orders.crt, key: orders/orders.key"
+	openssl ecparam -name prime256v1 -genkey -noout -out accounts.key
+	echo test,admin,admin,system:masters >tokens
+	kube-apiserver --etcd-servers="$endpoints" --etcd-cafile=kube/ca.crt --etcd-certfile=kube/kube.crt --etcd-keyfile=kube/kube.key \
+		--etcd-prefix=/kube --etcd-compaction-interval=0 --cert-dir=. --token-auth-file=tokens --authorization-mode=RBAC \
+		--bind-address=127.0.0.1 --advertise-address=127.0.0.1 --endpoint-reconciler-type=none --service-cluster-ip-range=10.1.0.0/16 \
+		--service-account-issuer=test --service-account-key-file=accounts.key --service-account-signing-key-file=accounts.key >kube.log 2>&1 &
+	until_true "kube-apiserver is ready" kube get --raw=/readyz
+	kube create configmap before --from-literal=n=7
+}
+
+# check_tenants checks kube-apiserver after the faults. An Event has a lease, and the list comes from the watch cache.
+check_tenants() {
+	until_true "kube-apiserver writes again" kube create configmap after
+	kube create -f - <<<'{"apiVersion": "v1", "kind": "Event", "metadata": {"name": "e"}, "involvedObject": {"namespace": "default"}}'
+	kube get configmap before after
+	kube get configmaps | grep -w after
+	./holdfast lease list --owners | tee leases
+	grep -q ' kube$' leases
+	grep -q ' orders$' leases
+	./holdfast tenant list
+	if grep -i 'permission.\?denied' kube.log patroni?.log; then
+		echo "A tenant was refused." >&2
+		exit 1
+	fi
+}
 
 declare -A members
 for i in 1 2 3; do member $i; done
-until_true "three members answer" ./holdfast endpoint health --endpoints=http://127.0.0.1:2379,http://127.0.0.1:2479,http://127.0.0.1:2579
+until_true "three members answer" ./holdfast endpoint health
+[ "$mode" = alone ] || share
 
 for i in 1 2; do
 	install -d -o postgres "home$i"
 	cat >"p$i.yml" <<-Y
 		scope: demo
+		namespace: $namespace
 		name: pg$i
 		restapi: {listen: 127.0.0.1:800$i, connect_address: 127.0.0.1:800$i}
-		etcd3: {hosts: '127.0.0.1:2379,127.0.0.1:2479,127.0.0.1:2579'}
+		etcd3: {hosts: '127.0.0.1:2379,127.0.0.1:2479,127.0.0.1:2579'$login}
 		bootstrap:
 		  dcs: {ttl: 20, loop_wait: 2, retry_timeout: 5}
 		  initdb: [{encoding: UTF8}, data-checksums]
@@ -86,10 +142,11 @@ kill -9 "${members[1]}"
 sleep 25 # longer than the TTL of Patroni's leader key
 until_true "a member is gone, and the primary is still that" primary 1
 kill -9 "${patroni[1]}"
-pkill -9 -f "$PWD/home1/data"
+kill -9 "$(head -n 1 home1/data/postmaster.pid)"
 until_true "the primary is gone, and the second has taken over" primary 2
 until_true "with all that was written" has_row 2
 kill -STOP "${members[2]}"
 until_true "without a majority there is no primary" no_primary
 kill -CONT "${members[2]}"
 until_true "with one there is" primary 2
+[ "$mode" = alone ] || check_tenants
