@@ -120,6 +120,7 @@ func TestEverySentinelIsInTheTable(t *testing.T) {
 		"member.ErrNotListed":           "it answers POST /join at the peer port",
 		"member.ErrURLInUse":            "as above",
 		"member.ErrNotSilent":           "as above",
+		"command.ErrTenantChange":       "the service checks the request first, and has its own words",
 		"command.ErrReplay":             "no request repeats revisions of another store",
 		"command.ErrFollowOp":           "no request makes such a command",
 		"machine.ErrFollowingRecord":    "the member does not start",
