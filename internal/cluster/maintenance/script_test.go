@@ -15,6 +15,7 @@ import (
 	"holdfast/internal/cluster/nodeerror"
 	"holdfast/internal/cluster/replica"
 	"holdfast/internal/cluster/space"
+	"holdfast/internal/cluster/tenancy"
 	"holdfast/internal/lib/clock"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/throttle"
@@ -96,7 +97,7 @@ func newScene(t *testing.T) script.Subject {
 				t.Errorf("%s: %v", name, err)
 			}
 		},
-	}, m)
+	}, m, tenancy.NewLedger(m))
 	var running sync.WaitGroup
 	running.Go(s.jobs.Run)
 	t.Cleanup(func() {
