@@ -67,7 +67,7 @@ linters:
       - text: damaged PEM blocks
         path: _test\.go$|^(bench|examples|packaging|test|internal/lib/pemfile|internal/lib/tlsconf|internal/testkit)/
       - text: part of a large command
-        path: _test\.go$|^internal/(storage/store/snapshot|state/mvcc/view)\.go$
+        path: _test\.go$|^internal/(storage/store/(engine|snapshot)|state/mvcc/view)\.go$
       - text: tunes the whole process
         path: _test\.go$|^(bench|cmd|test|internal/cli|internal/testkit)/
       - text: crash the race detector
