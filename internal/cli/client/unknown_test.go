@@ -41,7 +41,8 @@ func TestMistyped(t *testing.T) {
 			args := append(path[:len(path):len(path)], word)
 			for _, args := range [][]string{args, append(args, "--endpoints=127.0.0.1:1", "more"), append(args, "--no-such-flag"), append([]string{"help"}, args...)} {
 				for _, program := range []string{"holdfast", "etcdctl"} {
-					if program == "etcdctl" && (path[0] == "follow" || path[0] == "upgrade" || path[0] == "context") {
+					own := path[0] == "follow" || path[0] == "upgrade" || path[0] == "context" || path[0] == "tenant"
+					if program == "etcdctl" && own {
 						continue // etcdctl has no such command
 					}
 					code, stdout, stderr := 0, "", ""
