@@ -7,7 +7,9 @@ import (
 	"testing"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/types/known/emptypb"
 
@@ -78,6 +80,24 @@ func TestUsesOfLeases(t *testing.T) {
 				}
 			}
 		}
+	})
+}
+
+// A member that has not applied a grant yet does not renew the lease for another user. The stream is open before the
+// grant, because clientv3 logs in for each stream, which lets the member catch up.
+func TestRenewalAtLaggingMember(t *testing.T) {
+	membertest.Virtual(t, func(t *testing.T) {
+		w := newWorld(t, 3)
+		w.add("ann", nil)
+		w.add("bob", nil)
+		leader := w.Leader()
+		follower := w.Others(leader)[0]
+		ann := w.login("ann", leader)
+		stream, err := pb.NewLeaseClient(w.login("bob", follower).ActiveConnection()).LeaseKeepAlive(w.ctx)
+		w.must(stream, err)
+		w.Net.Delay(leader.Host, follower.Host, 50*time.Millisecond)
+		w.must(nil, stream.Send(&pb.LeaseKeepAliveRequest{ID: int64(w.grant(ann, 600))}))
+		w.wantStatus(errorOf(stream.Recv()), codes.PermissionDenied, "")
 	})
 }
 
