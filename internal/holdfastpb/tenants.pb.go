@@ -77,7 +77,7 @@ func (TenantAddResponse_Outcome) EnumDescriptor() ([]byte, []int) {
 type TenantLimits struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Size          *int64                 `protobuf:"varint,1,opt,name=size,proto3,oneof" json:"size,omitempty"`       // bytes of the live keys and values under the prefix, as the quota counts them
-	Rate          *int64                 `protobuf:"varint,2,opt,name=rate,proto3,oneof" json:"rate,omitempty"`       // bytes of keys and values that are put under the prefix in a second, on average
+	Rate          *int64                 `protobuf:"varint,2,opt,name=rate,proto3,oneof" json:"rate,omitempty"`       // bytes that are put under the prefix in a second, on average; each put adds 80
 	Leases        *int64                 `protobuf:"varint,3,opt,name=leases,proto3,oneof" json:"leases,omitempty"`   // that the tenant owns
 	Watches       *int64                 `protobuf:"varint,4,opt,name=watches,proto3,oneof" json:"watches,omitempty"` // of the user, at each member
 	unknownFields protoimpl.UnknownFields

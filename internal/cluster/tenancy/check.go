@@ -99,17 +99,22 @@ func (s scale) put(p *command.Put) Demand {
 		return Demand{}
 	}
 	put := int64(len(p.Key) + len(p.Value))
-	size, exists := s.valueSize(p.Key)
-	if !exists {
-		return Demand{Growth: keyOverhead + put, Lasting: p.Lease == 0, Put: put}
+	d := Demand{Put: put + putCost, Bare: p.Lease == 0}
+	if size, exists := s.valueSize(p.Key); exists {
+		d.Growth = int64(max(0, len(p.Value)-size))
+	} else {
+		d.Growth, d.Lasting = keyOverhead+put, d.Bare
 	}
-	return Demand{Growth: int64(max(0, len(p.Value)-size)), Put: put}
+	return d
 }
 
 // txn returns the greater demand of the two branches. It does not subtract deletions.
 func (s scale) txn(t *command.Txn) Demand {
 	a, b := s.branch(t.Success), s.branch(t.Failure)
-	return Demand{Growth: max(a.Growth, b.Growth), Lasting: a.Lasting || b.Lasting, Put: max(a.Put, b.Put)}
+	return Demand{
+		Growth: max(a.Growth, b.Growth), Lasting: a.Lasting || b.Lasting,
+		Put: max(a.Put, b.Put), Bare: a.Bare || b.Bare,
+	}
 }
 
 func (s scale) branch(ops []command.Op) (sum Demand) {
@@ -120,7 +125,8 @@ func (s scale) branch(ops []command.Op) (sum Demand) {
 		} else if op.Txn != nil {
 			d = s.txn(op.Txn)
 		}
-		sum = Demand{Growth: sum.Growth + d.Growth, Lasting: sum.Lasting || d.Lasting, Put: sum.Put + d.Put}
+		sum.Growth, sum.Lasting = sum.Growth+d.Growth, sum.Lasting || d.Lasting
+		sum.Put, sum.Bare = sum.Put+d.Put, sum.Bare || d.Bare
 	}
 	return sum
 }

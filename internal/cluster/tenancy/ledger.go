@@ -102,7 +102,9 @@ func (l *Ledger) Changed(key []byte, grown, put int64) {
 		a.batch.touched, l.touched = true, append(l.touched, a)
 	}
 	a.batch.grown += grown
-	a.batch.traffic.add(l.elapsed, a.tenant.Limits.Rate, put)
+	if put > 0 {
+		a.batch.traffic.add(l.elapsed, a.tenant.Limits.Rate, put+putCost)
+	}
 }
 
 // Applied publishes the changes of the batch that the machine has just committed, and follows its changes of tenants.
@@ -146,6 +148,8 @@ func (l *Ledger) updateAccounts() {
 		}
 		if a.tenant != t { // the old rate holds up to now
 			a.batch.traffic = a.batch.traffic.advanced(l.mu.elapsed, a.tenant.Limits.Rate)
+			// A debt beyond a smaller burst would refuse every put, possibly for hours.
+			a.batch.traffic.debt = min(a.batch.traffic.debt, float64(Burst(t.Limits)))
 			a.tenant, a.traffic = t, a.batch.traffic
 		}
 		next.byPrefix, next.byName[t.Name] = append(next.byPrefix, a), a

@@ -281,19 +281,36 @@ func TestRateFollowsClusterTime(t *testing.T) {
 		var entries [][]byte
 		for range 60 {
 			r.elapsed += time.Minute
-			entries = append(entries, r.entry(put("/a/k", 5996)))
+			entries = append(entries, r.entry(put("/a/k", 5996-putCost)))
 		}
 		r.apply(entries...)
 		if s := r.statuses()[0]; s.Usage.Debt != 6000 || s.RecentRate < 100 || s.RecentRate > 200 {
 			t.Errorf("the status is %+v", s)
 		}
-		next := put("/a/k", 4996)
+		next := put("/a/k", 4996-putCost)
 		time.Sleep(9 * time.Second)
 		if r.Fits("a", next) {
 			t.Error("a put fits too early")
 		}
 		if time.Sleep(time.Second); !r.Fits("a", next) {
 			t.Errorf("a put does not fit with %+v", r.statuses())
+		}
+	})
+}
+
+// Empty values cost as much as they take in the store. A smaller size does not leave a debt beyond the new burst.
+func TestDebt(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		r := newRig(t, mvcc.Options{})
+		r.do(addTenant("a", "", command.TenantLimits{Size: 10_000, Rate: 1}))
+		r.do(put("/a/k", 0))
+		if debt := r.statuses()[0].Usage.Debt; debt != 84 {
+			t.Errorf("an empty value leaves a debt of %d", debt)
+		}
+		r.do(put("/a/k", 9000))
+		r.do(&command.TenantChange{Op: command.TenantSet, Name: "a", Limits: command.TenantLimits{Size: 100, Rate: 1}})
+		if debt := r.statuses()[0].Usage.Debt; debt != 100 {
+			t.Errorf("with a burst of 100, the debt is %d", debt)
 		}
 	})
 }

@@ -51,7 +51,8 @@ type Usage struct {
 type Demand struct {
 	Growth  int64 // the most bytes by which the size grows
 	Lasting bool  // it may create a key without a lease
-	Put     int64 // bytes of keys and values
+	Put     int64 // bytes of keys and values, and putCost for each put
+	Bare    bool  // one of the puts names no lease
 	Leases  int64
 	Watches int64
 }
@@ -59,8 +60,11 @@ type Demand struct {
 const (
 	// smallGrowth is the most that a small write adds. Locks and the keys of leaders need less.
 	smallGrowth = 1 << 10
-	// allowanceShare is the part of the size that small writes get on top.
+	// allowanceShare is the part of the size and of the burst that small writes get on top.
 	allowanceShare = 16
+	// putCost is about what a version takes in the store beyond its key and value. Without it, the rate would not bound
+	// the history of small values.
+	putCost = 80
 )
 
 // Decide returns the limit that refuses a demand, or None.
@@ -69,7 +73,7 @@ func Decide(l command.TenantLimits, u Usage, d Demand) Limit {
 	switch {
 	case u.Counted && exceeds(sizeFor(l.Size, d), u.Size, d.Growth):
 		return Size
-	case l.Rate > 0 && u.Debt > 0 && exceeds(Burst(l), u.Debt, d.Put): // without debt, a put of any size fits
+	case l.Rate > 0 && u.Debt > 0 && exceeds(burstFor(l, d), u.Debt, d.Put): // without debt, a put of any size fits
 		return Rate
 	case exceeds(l.Leases, u.Leases, d.Leases):
 		return Leases
@@ -90,6 +94,15 @@ func sizeFor(size int64, d Demand) int64 {
 		return size + allowance - allowance/4
 	}
 	return size + allowance
+}
+
+// burstFor returns the debt up to which d may put. A loop that overwrites a key takes every byte that the rate gives
+// back. So only small writes with a lease get the allowance, as those of locks and leaders are.
+func burstFor(l command.TenantLimits, d Demand) int64 {
+	if d.Bare || d.Put > smallGrowth {
+		return Burst(l)
+	}
+	return Burst(l) + Burst(l)/allowanceShare
 }
 
 // Burst returns the bytes that may be put beyond the rate: the size, so that a tenant can fill its prefix at once.

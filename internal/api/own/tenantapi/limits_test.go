@@ -102,7 +102,7 @@ func TestOtherWaysIn(t *testing.T) {
 		fast := w.add("fast", &limits{Size: proto.Int64(1000), Rate: proto.Int64(1)})
 		ofFull, ofFast := w.grant(full, 600), w.grant(fast, 600)
 		w.must(nil, w.put(fast, "/fast/k", 500))
-		w.must(nil, w.put(fast, "/fast/k", 486))
+		w.must(nil, w.put(fast, "/fast/k", 326))
 		for _, method := range []string{"/v3lockpb.Lock/Lock", "/v3electionpb.Election/Campaign"} {
 			w.wantStatus(w.contend(full, method, "/full/l", ofFull), codes.Unknown, "database space exceeded")
 			w.wantStatus(w.contend(full, method, "/full/l", 0), codes.Unknown, "limit of 1 lease")
@@ -153,7 +153,7 @@ func TestRate(t *testing.T) {
 		w.add("ann", &limits{Size: proto.Int64(20_000), Rate: proto.Int64(1000)})
 		ann, written := w.login("ann", w.Members...), 0
 		for range 100 {
-			if err := w.put(ann, "/ann/k", 994); err == nil {
+			if err := w.put(ann, "/ann/k", 914); err == nil { // with its key and the cost of a put
 				written += 1000
 			} else {
 				w.wantError("a put", err, rpctypes.ErrTooManyRequests)
