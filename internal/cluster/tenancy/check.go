@@ -69,7 +69,12 @@ func (l *Ledger) decide(a *account, held Usage, d Demand) Refusal {
 	t, u := a.tenant, l.usageOf(a)
 	l.mu.Unlock()
 	u.Leases, u.Watches = held.Leases, held.Watches
-	return Refusal{t, Decide(t.Limits, u, d)}
+	limit := Decide(t.Limits, u, d)
+	// After a return to etcd, the cluster only passes requests on, and nobody could raise the limit.
+	if limit != None && l.machine.Following().Refuses() != nil {
+		limit = None
+	}
+	return Refusal{t, limit}
 }
 
 // eachPut calls do for the puts in all branches of t.

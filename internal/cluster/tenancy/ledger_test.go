@@ -76,6 +76,8 @@ func encode(request any) (command.Kind, []byte) {
 		return command.KindAuth, command.AppendAuthChange(nil, c)
 	case *command.TenantChange:
 		return command.KindTenant, command.AppendTenantChange(nil, c)
+	case *command.Follow:
+		return command.KindFollow, command.AppendFollow(nil, c)
 	}
 	return command.KindVersionRaise, command.AppendVersionRaise(nil, request.(*command.VersionRaise))
 }
@@ -313,6 +315,20 @@ func TestDebt(t *testing.T) {
 			t.Errorf("with a burst of 100, the debt is %d", debt)
 		}
 	})
+}
+
+// A limit holds only while root can change it.
+func TestNoLimitsDuringMigration(t *testing.T) {
+	r := newRig(t, mvcc.Options{})
+	r.do(addTenant("a", "", command.TenantLimits{Watches: 1}))
+	r.do(&command.Follow{Op: command.RaiseFence, Fence: 5})
+	if refusal := r.CheckWatch("a", 1); refusal != nil {
+		t.Errorf("during a migration: %v", refusal)
+	}
+	r.do(&command.Follow{Op: command.LowerFence, Fence: 5})
+	if r.CheckWatch("a", 1) == nil {
+		t.Error("the limit does not hold after the migration")
+	}
 }
 
 // allocationsOfPut returns what it takes to check and apply a put among so many tenants.
