@@ -4,6 +4,7 @@ package locks
 
 import (
 	"context"
+	"errors"
 	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -106,6 +107,10 @@ func (o internalClient) clientError(err error) error {
 	}
 	if gone := o.ctx.Err(); gone != nil {
 		return status.FromContextError(gone).Err()
+	}
+	if mistake, ok := errors.AsType[rpcerror.Mistake](err); ok { // alerts would take Unknown for a failure
+		mistake.Code = codes.Unknown
+		return mistake
 	}
 	return plainError(status.Convert(rpcerror.Status(err)).Message())
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -107,6 +108,15 @@ func TestOtherWaysIn(t *testing.T) {
 			w.wantStatus(w.contend(full, method, "/full/l", ofFull), codes.Unknown, "database space exceeded")
 			w.wantStatus(w.contend(full, method, "/full/l", 0), codes.Unknown, "limit of 1 lease")
 			w.wantStatus(w.contend(fast, method, "/fast/l", ofFast), codes.Unknown, "too many requests")
+		}
+		conn := w.root.ActiveConnection()
+		overview, err := holdfastpb.NewOverviewClient(conn).Get(w.ctx, &holdfastpb.OverviewRequest{})
+		w.must(overview, err)
+		for _, method := range []string{"Lock", "Campaign"} { // alerts ignore this code
+			counted := regexp.MustCompile(`grpc_code="OutOfRange",grpc_method="` + method + `".*} 3\n`)
+			if !counted.MatchString(fmt.Sprint(overview.Members[0].Metrics)) {
+				t.Errorf("the refusals of %s count as failures", method)
+			}
 		}
 		login, err := full.Authenticate(w.ctx, "full", "full")
 		w.must(login, err)
