@@ -69,7 +69,7 @@ func (c *Connector) FailFast(ctx context.Context, client *clientv3.Client, do fu
 	return err
 }
 
-// Hint returns advice for err if no member answered or if there is no space. Other errors explain
+// Hint returns advice for err if no member answered or a limit was reached. Other errors explain
 // themselves, and have no hint unless they bring one.
 func (c *Connector) Hint(err error, endpoints []string, waited time.Duration) string {
 	if told, ok := errors.AsType[*cmdline.Error](err); ok && told.Hint != "" {
@@ -79,6 +79,10 @@ func (c *Connector) Hint(err error, endpoints []string, waited time.Duration) st
 		return fmt.Sprintf("A member has less free disk space than --min-free-bytes, or as much live data as --quota-backend-bytes allows. "+
 			"Or a tenant has reached its size. \"%s\" says which it is, and how to make room.",
 			shell.ToCluster(c.Flags, "status"))
+	}
+	if errors.Is(err, rpctypes.ErrTooManyRequests) {
+		return fmt.Sprintf("The member has too many waiting writes, or a tenant has reached its rate. "+
+			"Try again later. \"%s\" names a tenant that is at a limit.", shell.ToCluster(c.Flags, "status"))
 	}
 	if !timedOut(err) {
 		return ""

@@ -147,7 +147,8 @@ func (a *adder) plan(names []string) (newcomers []newcomer, err error) {
 			n.password = rand.Text()
 		}
 		if a.certificates != nil {
-			n.hasFiles, err = a.certificates.exist(name)
+			_, isTenant := prefixes[name]
+			n.hasFiles, err = a.certificates.exist(name, isTenant)
 		} else if a.logins != nil {
 			err = a.logins.reuse(&n)
 		}
@@ -245,7 +246,8 @@ func (a *adder) report(n newcomer, r *holdfastpb.TenantAddResponse) {
 		text += fmt.Sprintf(" %s %s.", verb, a.logins.path(n.name))
 	case a.logins != nil:
 		result["file"], result["fileLacksPassword"] = a.logins.path(n.name), true
-		text += fmt.Sprintf(" It keeps its password. %s %s, which lacks that password.", verb, a.logins.path(n.name))
+		text += fmt.Sprintf(" It keeps its password. %s %s, which lacks that password. "+
+			"If nobody knows the password, delete that file and add --reset-password.", verb, a.logins.path(n.name))
 	case n.password != "":
 		result["password"] = n.password
 		text += " Its password is " + n.password

@@ -55,8 +55,9 @@ func (c *certificateFiles) paths(name string) (cert, key, ca string) {
 	return filepath.Join(c.dir, name+".crt"), filepath.Join(c.dir, name+".key"), filepath.Join(c.dir, "ca.crt")
 }
 
-// exist reports whether an earlier run has written the files of a tenant. It refuses an incomplete set.
-func (c *certificateFiles) exist(name string) (bool, error) {
+// exist reports whether an earlier run has written the files of a tenant. It refuses an incomplete set. The files are
+// written after the tenant is added. So without the tenant they are those of a removed one, and may be revoked.
+func (c *certificateFiles) exist(name string, isTenant bool) (bool, error) {
 	if strings.EqualFold(name, "ca") {
 		return false, fmt.Errorf("the certificate of %s would have the name of the CA's: choose another name", name)
 	}
@@ -65,6 +66,10 @@ func (c *certificateFiles) exist(name string) (bool, error) {
 	if hasCert != hasKey || hasCert && c.newCA != nil {
 		return false, fmt.Errorf("only some of %s, %s and %s exist: move the first two away, or choose another --out",
 			cert, key, ca)
+	}
+	if hasCert && !isTenant {
+		return false, fmt.Errorf("%s and %s exist, but are not those of a present tenant: move them away, "+
+			"or choose another --out", cert, key)
 	}
 	return hasCert, nil
 }

@@ -79,7 +79,7 @@ func (d *detector) inspect(to *Record, p *holdfastpb.Period, failed failures, de
 	}
 	if r := d.refused.observe(refusalRule, p, float64(byRefused.total(clients)), clients); r != nil {
 		to.update(r.episode(event.Refused, member,
-			"%s refused %.0f calls within %s at a limit of space, memory or size%s",
+			"%s refused %.0f calls within %s at a limit of space, memory, size or rate%s",
 			member, r.total, r.length(), blame(r.rows, byRefused)))
 	}
 	d.inspectFailures(to, p, failed)
