@@ -65,7 +65,8 @@ func (m *endpointState) diskIsFull() bool {
 const adviceMemberDiskFull = "Free space on the disk of its data directory and of --wal-dir, or enlarge it. " +
 	"The member then catches up by itself, for which it may need room for a second store. " +
 	"Then check again: \"holdfast status\".\n" +
-	"If the disk cannot grow, start all other members, delete keys and compact. " +
+	"If other members are down, start them. They can have a quorum without this member.\n" +
+	"If the disk cannot grow, delete keys and compact while the others have a quorum. " +
 	"Then replace this member by an empty one, because it applies no deletions."
 
 const adviceRoomToDelete = "A large deletion can stop the member until you free {missing} on its disk, " +
