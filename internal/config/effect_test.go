@@ -13,7 +13,7 @@ import (
 // claim to have no effect.
 func TestEverySettingIsUsed(t *testing.T) {
 	var program strings.Builder
-	for _, pattern := range []string{"../daemon/*.go", "../daemon/wiring/*.go", "../api/*/*.go",
+	for _, pattern := range []string{"../daemon/*.go", "../daemon/*/*.go", "../api/*/*.go",
 		"../api/own/*/*.go", "../cluster/*/*.go", "../../cmd/holdfast/*.go"} {
 		files, err := filepath.Glob(pattern)
 		if err != nil || len(files) == 0 {
