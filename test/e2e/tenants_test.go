@@ -116,11 +116,7 @@ func TestClassIntegration(t *testing.T) {
 	root := c.connect(clientv3.SecureConfig{Cacert: tlsconf.WithSecret("", c.secret)})
 	var largest int64
 	for range rounds {
-		var labs sync.WaitGroup
-		for _, name := range class {
-			labs.Go(func() { c.runLab(name) })
-		}
-		labs.Wait()
+		c.runLabs(class)
 		largest = max(largest, c.largestStore(root))
 	}
 
@@ -179,16 +175,46 @@ func (c *secretCluster) logIn(name string) *clientv3.Client {
 	return client
 }
 
-// runLab runs the Python lab as a tenant. The lab checks each response, and repeats no request.
-func (c *secretCluster) runLab(name string) {
+// waitingLab imports the client, closes descriptor 3, and runs the lab when its input ends. Thirty imports take the
+// processors for seconds. Real students do not import on the members' machine, so no login should compete with that.
+const waitingLab = `import etcd3, os, runpy, sys
+os.close(3)
+sys.stdin.read()
+del sys.argv[0]
+runpy.run_path(sys.argv[0], run_name="__main__")`
+
+// runLabs runs the Python lab as each tenant, all from the same moment. The lab checks each response, and repeats no
+// request.
+func (c *secretCluster) runLabs(class []string) {
 	ctx, cancel := context.WithTimeout(c.t.Context(), 5*waitTimeout)
 	defer cancel()
-	lab := exec.CommandContext(ctx, "/usr/bin/python3", repository+"/examples/lab/lab.py",
-		"--credentials", c.path("logins/"+name+".json"))
-	servertest.Tie(lab)
-	if out, err := lab.CombinedOutput(); err != nil || !strings.HasSuffix(string(out), "Everything was as told.\n") {
-		c.t.Errorf("the lab of %s has failed: %v\n%s", name, err, out[max(0, len(out)-600):])
+	input, begin, errInput := os.Pipe()
+	imported, importing, errImported := os.Pipe()
+	if err := errors.Join(errInput, errImported); err != nil {
+		c.t.Fatal(err)
 	}
+	defer input.Close()
+	defer imported.Close()
+	var labs sync.WaitGroup
+	for _, name := range class {
+		var out strings.Builder
+		lab := exec.CommandContext(ctx, "/usr/bin/python3", "-c", waitingLab, repository+"/examples/lab/lab.py",
+			"--credentials", c.path("logins/"+name+".json"))
+		lab.Stdin, lab.Stdout, lab.Stderr, lab.ExtraFiles = input, &out, &out, []*os.File{importing}
+		servertest.Tie(lab)
+		if err := lab.Start(); err != nil {
+			c.t.Fatal(err)
+		}
+		labs.Go(func() {
+			if err := lab.Wait(); err != nil || !strings.HasSuffix(out.String(), "Everything was as told.\n") {
+				c.t.Errorf("the lab of %s has failed: %v\n%s", name, err, out.String()[max(0, out.Len()-600):])
+			}
+		})
+	}
+	_ = importing.Close()
+	_, _ = imported.Read(make([]byte, 1)) // it returns when all labs have closed their copies
+	_ = begin.Close()
+	labs.Wait()
 }
 
 // largestStore returns the most bytes that a member's store takes on its disk.
