@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -79,6 +80,18 @@ func (w *world) writeRandomly(random *rand.Rand, members ...*membertest.Member) 
 	}
 }
 
+// writeUntilTruncated writes through some members until their logs begin well after an index.
+func (w *world) writeUntilTruncated(random *rand.Rand, index ident.Index, members []*membertest.Member) {
+	keeps := func(m *membertest.Member) bool { return m.Node().Replica.Log().FirstIndex() <= index+10 }
+	for attempts := 0; slices.ContainsFunc(members, keeps); attempts++ {
+		if attempts == 30 {
+			w.t.Fatal("the logs are not truncated")
+		}
+		w.writeRandomly(random, members...)
+		time.Sleep(2 * time.Second)
+	}
+}
+
 // useDisk gives a member that is not running a data directory on the real disk.
 func (w *world) useDisk(m *membertest.Member) {
 	m.FS, m.Config.DataDir = vfs.Default, filepath.Join(w.t.TempDir(), "data")
@@ -146,6 +159,7 @@ func TestCountersEqualScan(t *testing.T) {
 		for round := range 4 {
 			victim := w.Members[random.IntN(3)]
 			w.writeRandomly(random, w.Members...)
+			last := victim.Node().Replica.Log().LastIndex()
 			if round%2 == 0 {
 				victim.PowerCut()
 			} else {
@@ -153,6 +167,9 @@ func TestCountersEqualScan(t *testing.T) {
 			}
 			w.Leader(w.Others(victim)...)
 			w.writeRandomly(random, w.Others(victim)...)
+			if round == 1 { // the other rounds leave it to chance whether the victim needs a snapshot
+				w.writeUntilTruncated(random, last, w.Others(victim))
+			}
 			w.Start(victim)
 			w.writeRandomly(random, w.Members...)
 			w.checkCounters(fmt.Sprint("after round ", round))
