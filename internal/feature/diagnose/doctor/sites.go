@@ -97,7 +97,8 @@ var siteConditions = []Condition{
 	{"observer-link-cut", Warning, "The link between the observer {name} and {other} does not work." + votersUnaffected,
 		"Check the network and the firewalls between the machines, in both directions, at their peer ports."},
 	{"observer-disk-space", Warning, "Only {free} are free on the disk of the observer {name}." + votersUnaffected,
-		"Free up space or enlarge the disk: below {reserve} the observer falls behind and sends its clients away."},
+		"Free up space or enlarge the disk: below {reserve} the observer falls behind and sends its clients away. " +
+			"If the disk cannot grow, delete keys and compact, and then replace the observer by an empty one."},
 }
 
 // observerLagLimit is the lag above which an observer is reported. A healthy one has well under a second.
