@@ -105,5 +105,5 @@ func burstFor(l command.TenantLimits, d Demand) int64 {
 	return Burst(l) + Burst(l)/allowanceShare
 }
 
-// Burst returns the bytes that may be put beyond the rate: the size, so that a tenant can fill its prefix at once.
+// Burst returns the bytes that may be put beyond the rate: the size, so that a tenant can load much data at once.
 func Burst(l command.TenantLimits) int64 { return cmp.Or(l.Size, Defaults.Size) }
