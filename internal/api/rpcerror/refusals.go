@@ -43,6 +43,12 @@ func AtLimit(r *tenancy.Refusal) error {
 	return Mistake{Code: codes.ResourceExhausted, Counted: codes.OutOfRange, Text: status.Convert(Status(r)).Message()}
 }
 
+// IsAtLimit reports whether err comes from AtLimit.
+func IsAtLimit(err error) bool {
+	mistake, ok := errors.AsType[Mistake](err)
+	return ok && mistake.Code == codes.ResourceExhausted
+}
+
 // Unimplemented returns the error for a method that this version does not serve.
 func Unimplemented(service, name string) error {
 	return status.Errorf(codes.Unimplemented, "this version of Holdfast does not serve %s/%s", service, name)

@@ -62,7 +62,8 @@ func (s *Server) auditRefusal(ctx context.Context, m *method, err error, request
 		return
 	}
 	if !rpcerror.IsDenial(err) {
-		if !m.Audited || !isRejection(status.Code(err)) {
+		// A tenant at a limit usually repeats its request. Those lines would displace the denials of other users.
+		if !m.Audited || !isRejection(status.Code(err)) || rpcerror.IsAtLimit(err) {
 			return
 		}
 		if m.name == "Txn" && request != nil {

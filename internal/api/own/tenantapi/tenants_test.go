@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/proto"
@@ -167,12 +168,17 @@ func TestEndOfTenant(t *testing.T) {
 }
 
 // The audit has each change of a tenant with its caller and without its password, even if it skips the tenant's keys.
+// Refusals at a limit do not displace a denial.
 func TestAudit(t *testing.T) {
 	membertest.Virtual(t, func(t *testing.T) {
 		w := newWorld(t, 1, "--audit-log="+t.TempDir()+"/audit", "--audit-skip-prefix=/ann/")
 		ann := w.add("ann", &limits{Size: proto.Int64(4096)})
 		w.must(nil, w.put(ann, "/ann/leased", 1, clientv3.WithLease(w.grant(ann, 600))))
 		w.must(nil, w.put(ann, "/ann/plain", 1))
+		for range 150 { // more than the audit takes in a second
+			w.wantError("a large put", w.put(ann, "/ann/large", 5000), rpctypes.ErrNoSpace)
+		}
+		w.wantError("a put of another key", w.put(ann, "/bob/k", 1), rpctypes.ErrPermissionDenied)
 		w.must(w.tenants.Set(w.ctx, &holdfastpb.TenantSetRequest{Name: "ann", Limits: &limits{Leases: proto.Int64(0)}}))
 		w.must(w.tenants.Remove(w.ctx, &holdfastpb.TenantRemoveRequest{Name: "ann", DeleteKeys: true}))
 		refused := errorOf(w.tenants.Remove(w.ctx, &holdfastpb.TenantRemoveRequest{Name: "ann"}))
@@ -188,6 +194,7 @@ func TestAudit(t *testing.T) {
 			`"TenantAdd"`, `name:\"ann\" size:4096 rate:65536 leases:1000 watches:1000"`,
 			`"TenantSet"`, `name:\"ann\" leases:0"`,
 			`"TenantRemove"`, `name:\"ann\" delete_keys:true`, `["/ann/leased","/ann/plain"]`, "no such tenant",
+			"/bob/k",
 		} {
 			if !strings.Contains(lines, want) || strings.Contains(lines, "$2a$") {
 				t.Errorf("the audit lacks %s, or has a hash:\n%s", want, lines)
