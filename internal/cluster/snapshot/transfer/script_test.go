@@ -269,6 +269,8 @@ func (s *scene) Output() []string {
 		_, err := s.sending[to].Chunk(0)
 		s.printf("sending to member %d, readable: %v", to, err == nil)
 	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	lines := s.out
 	s.out = nil
 	return lines
