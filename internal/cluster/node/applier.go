@@ -119,7 +119,7 @@ func (a *applier) run() error {
 			a.patientUntil.Store(int64(now + a.requestTimeout()))
 		}
 	}
-	local := machine.Local{Boot: a.boot, Progress: progress, Stopwatch: func() int64 { return int64(a.now()) }}
+	stopwatch := func() int64 { return int64(a.now()) }
 	var parked *pauseRequest
 	for {
 		work = a.queue.Take(work)
@@ -134,7 +134,11 @@ func (a *applier) run() error {
 				}
 				a.readAhead(work)
 				a.space.countSmallWrites(work)
-				local.PrevKV, local.Meter = a.hub.WantsPrevKV(), a.shared.Tenants()
+				// The meter refers to the store. If it outlived this work, a replaced store would stay in memory.
+				local := machine.Local{
+					Boot: a.boot, Progress: progress, Stopwatch: stopwatch,
+					PrevKV: a.hub.WantsPrevKV(), Meter: a.shared.Tenants(),
+				}
 				before := a.shared.applied.Load().Position
 				err := a.replica.ApplyWork(work, local, deliver)
 				if err == nil {

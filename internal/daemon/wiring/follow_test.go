@@ -138,6 +138,36 @@ func TestLivesThroughAdoption(t *testing.T) {
 	})
 }
 
+// The memory of a replaced store is freed although no entry follows the snapshot.
+func TestIdleMemberFreesReplacedStore(t *testing.T) {
+	w := &wire{ends: make(map[ident.MemberID]*wireEnd)}
+	all := three(t, w, vfs.NewMem(), 40)
+	for _, m := range all {
+		defer m.halt()
+	}
+	follower(t, all)
+	late, leader := all[2], leading(t, all[0], all[1])
+	until(t, "the follower to follow", func() bool { return late.applied() == leader.applied() })
+	oldKV := weak.Make(late.Node().KV())
+
+	w.mu.Lock()
+	delete(w.ends, late.Node().MemberID())
+	w.mu.Unlock()
+	for i := range 60 {
+		leader.put(fmt.Sprint("missed ", i), []byte("value"))
+	}
+	until(t, "the log to be cut", func() bool {
+		return leader.Node().Replica.Log().FirstIndex() > late.applied().Position.Index+1
+	})
+	w.mu.Lock()
+	w.ends[late.Node().MemberID()] = late.end
+	w.mu.Unlock()
+	until(t, "the caches of the old store to be freed", func() bool {
+		runtime.GC()
+		return oldKV.Value() == nil
+	})
+}
+
 // A joining member begins with nothing, at position (0, 0). It gets everything by a snapshot and
 // follows, even if it crashes at any moment in between.
 func TestCrashDuringJoin(t *testing.T) {
