@@ -138,7 +138,11 @@ func TestSmallWritesOnFullDisk(t *testing.T) {
 		setRoom(reserve-1, full)
 		written := 0
 		for range 5 {
-			written += leakUntilRefused(t, culprit, 30_000, func(int) string { return "rewritten" })
+			written += leakUntilRefused(t, culprit, 30_000, func(i int) string {
+				// The disk must show each write before the store flushes it, or that write would count as free.
+				full.FS.(*gaugedDisk).free.Store(uint64(reserve - 1 - 2*(written+i*30_000)))
+				return "rewritten"
+			})
 			setRoom(uint64(reserve-1-2*written), full)
 			time.Sleep(10 * time.Second)
 		}
