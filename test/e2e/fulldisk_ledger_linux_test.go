@@ -253,6 +253,9 @@ func (l *keyLedger) leaseEnded(ctx context.Context, g *keyGroup) (bool, error) {
 func (l *keyLedger) verify() {
 	l.t.Helper()
 	for _, m := range l.Members {
+		if m == l.away {
+			continue
+		}
 		through := client(l.t, m.ClientURL())
 		for _, g := range l.groups {
 			var wrong error

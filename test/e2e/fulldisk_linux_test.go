@@ -102,7 +102,7 @@ func TestFullDiskAfterOthersTookItIntegration(t *testing.T) {
 // has room for the keys that it has missed, but not for their deletion. It must take them, from the log or from a
 // snapshot. After a deletion of all keys, the second guarantee must hold for it.
 func TestFullDiskOfASmallerMemberIntegration(t *testing.T) {
-	// The smaller member misses about 90 entries, and the other one only a few.
+	// The smaller member misses about 90 entries.
 	for name, kept := range map[string]string{"log": "5000", "snapshot": "60"} {
 		t.Run(name, func(t *testing.T) {
 			c := startOnVolumes(t, fullDiskCase{"ext4", 3}, false, "--snapshot-catchup-entries="+kept)
@@ -114,18 +114,19 @@ func TestFullDiskOfASmallerMemberIntegration(t *testing.T) {
 			keys.stopRenewals()
 			keys.groups, keys.keyBytes, keys.valueBytes = keys.groups[:1], 2600, 1
 			keys.groups[0].lease = 0
-			for range c.reserve / 190_000 { // the keys take twice the reserve, and their deletion nearly as much
+			for range c.reserve / 190_000 { // their deletion takes nearly twice the reserve
 				keys.write(64)
 			}
-			c.leave(2, c.reserve*13/4)
+			// Until merges have compressed their tables, the keys and their log take 3.3 times the reserve.
+			c.leave(2, 4*c.reserve)
+			// The other member stays away. A full leader keeps no log for it, and its disk has no room for a snapshot.
 			c.takeAway(other)
 			c.must(small.Start())
 			c.must(small.Ready(within(t)))
+			c.leave(2, c.reserve/2) // merges may have freed just enough for the deletion
 			keys.deleteAllOnce()
 			c.terminate(small)
-			c.must(other.Start())
 			c.startWithRoomAskedFor(2)
-			c.away = nil
 			keys.verify()
 		})
 	}

@@ -46,7 +46,7 @@ type adviser struct {
 	member *Core
 }
 
-// Advise implements node.Observer.
+// Advise implements node.Checker.
 func (a adviser) Advise(failure error) error {
 	return a.member.explainFullDisk(a.Guard.Advise(failure))
 }
