@@ -23,6 +23,8 @@ func (z Size) throughCache() bool { return z.Release == Release138 && !z.Encrypt
 
 // The sizes by their numbers of nodes.
 var (
+	Nodes1500 = Size{Nodes: 1_500, Pods: 45_000, FewPods: 6_000,
+		Churn: 6, Renewals: 150, Statuses: 7, Events: 32}
 	Nodes5k = Size{Nodes: 5_000, Pods: 150_000, FewPods: 20_000,
 		Churn: 20, Renewals: 500, Statuses: 24, Events: 105}
 	Nodes20k = Size{Nodes: 20_000, Pods: 200_000, FewPods: 30_000,

@@ -7,6 +7,7 @@ import (
 	"io"
 	"math"
 	"math/rand/v2"
+	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -92,6 +93,7 @@ var (
 	otherWorkloads = []workload{
 		{"load", 0, 1, (*dataset).rewrite},
 		{"status", usual, often, calling("Maintenance/Status", &pb.StatusRequest{})},
+		{"metrics", usual, often, (*dataset).scrape},
 		{"alarms", usual, 200, calling("Maintenance/Alarm", &pb.AlarmRequest{})},
 		{"hash of the store", usual, often, calling("Maintenance/Hash", &pb.HashRequest{})},
 		{"members", usual, often, calling("Cluster/MemberList", &pb.MemberListRequest{Linearizable: true})},
@@ -454,6 +456,24 @@ func churning(prefix string, read func(*dataset) error) func(*dataset) error {
 		}
 		return err
 	}
+}
+
+// scrape reads the metrics. Like Prometheus, Go's client asks for gzip.
+func (d *dataset) scrape() error {
+	request, err := http.NewRequestWithContext(d.ctx, http.MethodGet, d.v.ClientURL()+"/metrics", nil)
+	if err != nil {
+		return err
+	}
+	response, err := http.DefaultClient.Do(request)
+	if err != nil {
+		return err
+	}
+	defer response.Body.Close()
+	if response.StatusCode != http.StatusOK {
+		return fmt.Errorf("GET /metrics: %s", response.Status)
+	}
+	_, err = io.Copy(io.Discard, response.Body)
+	return err
 }
 
 func (d *dataset) idle() error {

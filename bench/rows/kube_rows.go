@@ -45,7 +45,7 @@ func kubernetes(z kubeload.Size, own shape) func(context.Context, *trial) ([]fig
 			err = c.Level(loading)
 		}
 		if err == nil {
-			figures, err = t.controlPlane(ctx, c, z, revisions)
+			figures, err = t.controlPlane(ctx, c, z, revisions, own.countsInKernel)
 		}
 		if err != nil && !t.system.Ours && !t.system.Floor && ctx.Err() == nil {
 			filled.open = fmt.Sprintf("%s failed: %v", t.system.Name, err)
@@ -61,7 +61,7 @@ func kubernetes(z kubeload.Size, own shape) func(context.Context, *trial) ([]fig
 // controlPlane runs all apiservers with a cluster that has their objects, and then starts another
 // one.
 func (t *trial) controlPlane(
-	ctx context.Context, c *launch.Cluster, z kubeload.Size, revisions [kubeobject.Kinds][]int64,
+	ctx context.Context, c *launch.Cluster, z kubeload.Size, revisions [kubeobject.Kinds][]int64, countsInKernel bool,
 ) ([]figure, error) {
 	v := c.Members[0] // the leader; memory, disk and the read of everything are its own
 	work := kubeload.Work{Size: z, Length: t.scale.Cluster, Compaction: t.scale.Compaction, NoConflicts: t.system.Floor}
@@ -80,7 +80,16 @@ func (t *trial) controlPlane(
 		return nil, err
 	}
 	profiled := t.profiledFor(ctx, t.scale.Cluster, c.Members)
+	var counts kernelCounts
+	if countsInKernel {
+		counts = countInKernel(c.Pids())
+		defer counts.close()
+	}
 	generator, err := plane.Run()
+	if err != nil {
+		return nil, err
+	}
+	counted, err := counts.figures(float64(p.Written()))
 	if err != nil {
 		return nil, err
 	}
@@ -98,6 +107,7 @@ func (t *trial) controlPlane(
 			figure{metric: "cpu/write leader", unit: "µs",
 				value: stats.Microseconds(after[0]-before[0]) / float64(p.Written())})
 	}
+	figures = append(figures, counted...)
 	figures = append(figures, writerFigures(p)...)
 	if plane.Gets != nil {
 		figures = append(figures, getFigures(plane.Gets)...)

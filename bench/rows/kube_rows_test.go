@@ -10,7 +10,7 @@ import (
 // lives long enough to be written as often as it is.
 func TestKubeSizes(t *testing.T) {
 	chosen, err := chooseRows(kubeGroup)
-	if err != nil || len(chosen) != 8 {
+	if err != nil || len(chosen) != 9 {
 		t.Errorf("the group has %d rows: %v", len(chosen), err)
 	}
 	for _, z := range []kubeload.Size{kubeload.Nodes5k, kubeload.Nodes20k, kubeload.Nodes50k, kubeload.Nodes100k} {

@@ -47,6 +47,7 @@ type shape struct {
 	encrypted            bool
 	release              string        // of Kubernetes
 	syncDelay, roundTrip time.Duration // means
+	countsInKernel       bool          // see kernelEvents; counting costs a little CPU time
 }
 
 // data returns the data directory of the system.
@@ -118,6 +119,8 @@ var rows = append([]row{
 	{name: "encrypted-read", measure: encryptedReads, extra: true, once: true, alone: true},
 	{name: "follow", measure: follow, extra: true, once: true, alone: true},
 	{name: "kube-start", measure: apiserverStarts(kubeload.Nodes5k), extra: true},
+	{name: "kube-1500", measure: kubernetes(kubeload.Nodes1500, shape{members: 3, countsInKernel: true}),
+		extra: true, once: true, floor: true},
 	{name: "kube-5k", measure: kubernetes(kubeload.Nodes5k, shape{members: 3}), extra: true, once: true, floor: true},
 	{name: "kube-5k-1.38", measure: kubernetes(kubeload.Nodes5k, shape{members: 3, release: kubeload.Release138}),
 		extra: true, once: true, floor: true},
