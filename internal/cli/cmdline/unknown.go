@@ -88,16 +88,6 @@ func unknownCommandError(c *cobra.Command, word string) error {
 	}
 }
 
-// DidYouMean names the subcommands of c that are similar to word, as the end of a sentence.
-func DidYouMean(c *cobra.Command, word string) string {
-	c.SuggestionsMinimumDistance = 2 // maximal edit distance; this is cobra's default
-	near := c.SuggestionsFor(word)
-	if len(near) == 0 {
-		return ""
-	}
-	return "; did you mean " + strings.Join(near, " or ") + "?"
-}
-
 // suggestFlag names the flag of cmd that is most similar to the unknown one in err. The result is a
 // sentence that can precede others.
 func suggestFlag(cmd *cobra.Command, err error) string {

@@ -32,7 +32,6 @@ The member scans all of these keys, which takes a few seconds for ten million. C
 		Example: `  find limits
   find web-7 /registry/pods/
   find Limits --exact-case --long`,
-		SuggestFor: []string{"search", "grep", "locate"},
 	}
 	flags := cmd.Flags()
 	flags.BoolVar(&r.ExactCase, "exact-case", false, "find only names that have the text in the same case")

@@ -1,0 +1,27 @@
+package main
+
+import (
+	"strings"
+	"testing"
+
+	"holdfast/internal/cli/cmdline"
+)
+
+// The words of other tools, and typos, lead to one command.
+func TestSuggestions(t *testing.T) {
+	root := rootCommand()
+	for line, want := range map[string]string{
+		"delete": "del", "rm": "del", "set": "put", "SET": "put", "GET": "get", "cat": "get", "keys": "ls",
+		"list": "ls", "grep": "find", "apply": "load", "agent": "serve", "members": "member list",
+		"kv put": "put", "kv delete": "del", "kv import": "load", "kv": "",
+		"user rm": "delete", "member delete": "remove", "lease rm": "revoke", "lease create": "grant",
+		"role create": "add", "role ls": "list", "role grant": "grant-permission",
+		"gte": "get", "stauts": "status", "compact": "compaction", "undelte": "undelete",
+		"ex": "export", "re": "recover or restore", "cd": "", "zebra": "",
+	} {
+		parent, words, _ := root.Find(strings.Fields(line))
+		if got := strings.Join(cmdline.Suggestions(parent, words[0], words[1:]...), " or "); got != want {
+			t.Errorf("%q leads to %q, want %q", line, got, want)
+		}
+	}
+}
