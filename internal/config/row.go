@@ -24,6 +24,8 @@ func duration(p *time.Duration, name, def string) Setting { return newRow(Durati
 func textList(p *[]string, name, def string) Setting      { return newRow(TextList, p, name, def) }
 func urlList(p *[]url.URL, name, def string) Setting      { return newRow(URLList, p, name, def) }
 
+func seconds[T integer](p *T, name, def string) Setting { return newRow(Seconds, p, name, def) }
+
 func milliseconds(p *time.Duration, name, def string) Setting {
 	return newRow(Milliseconds, p, name, def)
 }

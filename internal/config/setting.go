@@ -82,10 +82,12 @@ const (
 	URLList                  // URLs with commas between them
 	Members                  // name=URL pairs with commas between them
 	Retention                // a whole number or a duration, depending on another setting
+	Seconds                  // a whole number of seconds, or a duration such as 10m
 )
 
 func (k Kind) String() string {
-	return [...]string{"text", "word", "bool", "number", "milliseconds", "duration", "bytes", "list", "URL list", "members", "number or duration"}[k]
+	return [...]string{"text", "word", "bool", "number", "milliseconds", "duration", "bytes", "list", "URL list",
+		"members", "number or duration", "seconds"}[k]
 }
 
 // Environment returns the environment variables of the setting. The first one has precedence.

@@ -221,8 +221,8 @@ func (c *Config) authSettings() []Setting {
 			help("The kind of token that a client gets for its password: simple, or jwt,sign-method=RS256,pub-key=FILE,priv-key=FILE,ttl=5m for JSON web tokens."),
 		number(&c.BcryptCost, "bcrypt-cost", "10").between(4, 31).
 			help("The cost of hashing a password. Each step doubles it."),
-		number(&c.AuthTokenTTL, "auth-token-ttl", "300").between(0, 1_000_000_000).
-			help("How many seconds a simple token lives after its last use. "+
+		seconds(&c.AuthTokenTTL, "auth-token-ttl", "300").between(0, 1_000_000_000).
+			help("How long a simple token lives after its last use, in seconds or as a duration such as 10m. "+
 				"A lower value also applies to the tokens that exist."),
 	)
 }

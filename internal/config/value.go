@@ -79,6 +79,8 @@ func (s Setting) store(v int64) {
 func (s Setting) decodeNumber(text string) (v int64, complaint string) {
 	var err error
 	switch s.Kind {
+	case Seconds:
+		v, err = timetext.ParseSeconds(text, 0)
 	case Milliseconds:
 		if v, err = strconv.ParseInt(text, 0, 64); err != nil {
 			var d time.Duration
@@ -110,6 +112,7 @@ func (s Setting) allowed() string {
 	unit := map[Kind]string{
 		Number: "a whole number", Milliseconds: "a whole number of milliseconds",
 		Duration: "a duration such as 250ms or 2h", Bytes: "a number of bytes such as 1048576 or 64MiB",
+		Seconds: "a whole number of seconds",
 	}[s.Kind]
 	switch {
 	case s.Kind == Word:

@@ -123,7 +123,7 @@ func startCommand() *cobra.Command {
 	f.StringVar(&s.leasing, "experimental-leasing-prefix", "", "`prefix` of the keys for leasing: the proxy answers reads of leased keys itself, for any client, so do not use it with authentication")
 	f.BoolVar(&s.ordering, "experimental-serializable-ordering", false, "refuse serializable reads from a member that is behind what was read before")
 	f.StringVar(&s.resolver, "resolver-prefix", "", "`prefix` of the keys by which the proxies of a cluster find each other")
-	f.IntVar(&s.ttl, "resolver-ttl", 0, "for how many `seconds` a stopped proxy stays registered")
+	cmdline.TTLVar(f, &s.ttl, "resolver-ttl", 0, "how long a stopped proxy stays registered")
 	return c
 }
 

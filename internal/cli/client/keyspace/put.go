@@ -41,13 +41,21 @@ func PutCommand(f *connect.Program) *cobra.Command {
 
 Without [value], and unless --ignore-value is set, the value is all that comes from standard input, to the last
 byte, its final newline included. An argument that begins with a dash would be taken for a flag; put -- before
-it.`,
+it.
+
+With --ttl, the key gets a new lease of its own, and is deleted when that lease expires.`,
 		Example: `  put greeting hello
   put -- greeting -5
+  put session alive --ttl=10m
   put motd < /etc/motd`,
 	}
 	flags.register(cmd.Flags())
+	var ttl int // not one of putFlags, because a transaction cannot grant a lease
+	cmdline.TTLVar(cmd.Flags(), &ttl, "ttl", 0, "delete the key after this time")
 	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
+		if err := flags.checkTTL(cmd, ttl); err != nil {
+			return err
+		}
 		if len(args) == 1 && !flags.ignoreValue {
 			terminal.PrintIfInteractive(cmd, "Type the value. Ctrl-D at the beginning of a line ends it.")
 		}
@@ -56,7 +64,16 @@ it.`,
 			return err
 		}
 		return f.Call(cmd, output.UsualFormats, func(ctx context.Context, client *clientv3.Client) (output.Reply, error) {
-			resp, err := client.Put(ctx, key, value, opts...)
+			var resp *clientv3.PutResponse
+			put := func(more ...clientv3.OpOption) (err error) {
+				resp, err = client.Put(ctx, key, value, append(opts, more...)...)
+				return err
+			}
+			if ttl > 0 {
+				err = withNewLease(ctx, cmd, client, int64(ttl), put)
+			} else {
+				err = put()
+			}
 			return output.PutReply((*pb.PutResponse)(resp)), err
 		})
 	})

@@ -15,6 +15,7 @@ import (
 	"holdfast/internal/cli/connect"
 	"holdfast/internal/cli/output"
 	"holdfast/internal/cli/terminal"
+	"holdfast/internal/lib/timetext"
 )
 
 // LeaseCommand returns the command lease.
@@ -47,10 +48,10 @@ func leaseAction(usage string, do func(*cobra.Command, clientv3.LeaseID) error) 
 }
 
 func leaseGrantCommand(f *connect.Program) *cobra.Command {
-	cmd := &cobra.Command{Use: "grant <ttl>", Short: "Grant a lease with a TTL in seconds"}
+	cmd := &cobra.Command{Use: "grant <ttl>", Short: "Grant a lease with a TTL in seconds, or a duration such as 10m"}
 	cmd.Args = cmdline.Args(cobra.ExactArgs(1), "lease grant command needs TTL argument")
 	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
-		ttl, err := strconv.ParseInt(args[0], 10, 64)
+		ttl, err := parseTTL(cmd, args[0])
 		if err != nil {
 			return cmdline.BadArguments("bad TTL (%w)", err)
 		}
@@ -63,6 +64,15 @@ func leaseGrantCommand(f *connect.Program) *cobra.Command {
 		})
 	})
 	return cmd
+}
+
+// parseTTL reads the argument of "lease grant". Under the name etcdctl, its error is that of etcdctl.
+func parseTTL(cmd *cobra.Command, text string) (int64, error) {
+	ttl, err := timetext.ParseSeconds(text, 10)
+	if err != nil && !terminal.IsHoldfast(cmd) {
+		return strconv.ParseInt(text, 10, 64)
+	}
+	return ttl, err
 }
 
 func leaseRevokeCommand(f *connect.Program) *cobra.Command {

@@ -52,7 +52,7 @@ when the command has ended. Under the name etcdctl it only warns.`,
   lock door -- sh -c 'echo $ETCD_LOCK_KEY'
   lock door --timeout=30s --stdin -- psql < changes.sql`,
 	}
-	cmd.Flags().IntVar(&o.ttl, "ttl", 10, "time to live of the lease, in `seconds`")
+	cmdline.TTLVar(cmd.Flags(), &o.ttl, "ttl", 10, "time to live of the lease")
 	cmd.Flags().BoolVar(&o.stopWhenLost, "stop-when-lost", false, "if the lock is lost, send SIGTERM to the command and, on Linux, to all processes that it has started")
 	cmd.Flags().BoolVar(&o.stdin, "stdin", false, "pass the standard input on to the command")
 	cmdline.DurationVar(cmd.Flags(), &o.timeout, "timeout", 0,
