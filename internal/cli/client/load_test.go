@@ -50,3 +50,10 @@ func TestLoadMemory(t *testing.T) {
 		outcome{stderr: string(said), code: load.ProcessState.ExitCode()}.is(t, 3, want)
 	}
 }
+
+func TestLoadNamesItsFormats(t *testing.T) {
+	endpoint := "--endpoints=" + servertest.FreeAddress(t)
+	for _, text := range []string{"A=1\nB=2\n", "key,value\na,1\n", "\"a\",\"1\"\n", "[app]\na=1\n", "a: 1\n"} {
+		holdfast(text, "load", "-", endpoint).is(t, 3, "holdfast export", "etcdctl get -w json", "consul kv export")
+	}
+}

@@ -24,6 +24,13 @@ import (
 // MaxBytes is the size limit of a file of export and load, which are held in memory.
 const MaxBytes = 64 << 20
 
+// Formats tells a user which files Parse reads.
+const Formats = `load reads the YAML or JSON of "holdfast export", and the JSON of "etcdctl get -w json" or ` +
+	`"consul kv export". For example:
+  prefix: /app/
+  keys:
+    /app/colour: blue`
+
 // File is the content of a file of export and load. JSON has the same fields as YAML:
 //
 //	prefix: /app/
@@ -143,6 +150,9 @@ func Parse(text []byte) (*File, error) {
 		return nil, err
 	}
 	f := &File{Values: map[string]string{}}
+	if root.Kind != yaml.MappingNode {
+		return nil, errors.New("its format is not supported")
+	}
 	fields, err := fieldsOf(root)
 	if err != nil {
 		return nil, err

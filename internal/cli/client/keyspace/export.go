@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"slices"
 	"strings"
 
@@ -125,7 +126,12 @@ refuses --delete, because these files do not name their prefix.`,
 		keyfile.LimitMemory()
 		file, err := readKeyFile(cmd, args[0])
 		if err != nil {
-			return cmdline.WithExitCode(cmdline.ExitBadInput, fmt.Errorf("%s: %w", args[0], err))
+			failure := &cmdline.Error{Code: cmdline.ExitBadInput, Err: fmt.Errorf("%s: %w", args[0], err)}
+			// A file of another format can cause almost any error of the parsers.
+			if _, unreadable := errors.AsType[*fs.PathError](err); !unreadable {
+				failure.Hint = keyfile.Formats
+			}
+			return failure
 		}
 		if prune && file.Foreign {
 			return cmdline.BadArguments(`--delete needs a file of "holdfast export": those of etcdctl and Consul do not name their prefix`)
