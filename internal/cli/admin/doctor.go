@@ -55,7 +55,8 @@ func doctorCommand() *cobra.Command {
 		if dataDir != "" {
 			summary.Findings, err = examineDirectory(cmd, dataDir, &keys)
 		} else {
-			summary, err = doctor.Cluster(cmd.Context(), doctor.Options{Spec: to.Spec, Timeout: to.Timeout, ConnectionFlags: to.Flags})
+			summary, err = doctor.Cluster(cmd.Context(), doctor.Options{Spec: to.Spec, Timeout: to.Timeout,
+				ConnectionFlags: to.Flags, DefaultEndpoint: to.DefaultEndpoint})
 		}
 		if err != nil {
 			return err

@@ -45,7 +45,8 @@ func statusCommand() *cobra.Command {
 		if form != "simple" && form != "json" && form != "table" {
 			return cmdline.BadArguments("--write-out is %q, but status supports simple, json and table", form)
 		}
-		s, err := doctor.Cluster(cmd.Context(), doctor.Options{Spec: to.Spec, Timeout: to.Timeout, ConnectionFlags: to.Flags, Quick: true})
+		s, err := doctor.Cluster(cmd.Context(), doctor.Options{Spec: to.Spec, Timeout: to.Timeout,
+			ConnectionFlags: to.Flags, DefaultEndpoint: to.DefaultEndpoint, Quick: true})
 		if err != nil {
 			return cmdline.BadArguments("%w", err)
 		}

@@ -36,6 +36,10 @@ type Connector struct {
 	Flags      []string          // the flags to reach the cluster, for commands that are printed
 	SecretFile string            // of the cluster, or empty
 	transfer   *transferProgress // progress of large answers
+
+	DefaultEndpoint bool       // the user has named no cluster
+	serveHint       *serveHint // nil except at a terminal, with the default endpoint
+	denials         *denials   // nil except at a terminal
 }
 
 // Connector reads the environment, checks the settings, and asks for a password if necessary. It
@@ -97,6 +101,13 @@ func (f *Program) Connector(cmd *cobra.Command) (*Connector, error) {
 		c.Spec.Secure.ServerName = g.DiscoverySRV
 	}
 	c.Flags, c.SecretFile = g.ConnectionFlags(cmd), g.secretFile
+	c.DefaultEndpoint = g.usesDefaultEndpoint(cmd)
+	if terminal.ScreenOf(cmd, stderr).Terminal {
+		c.denials = &denials{}
+		if c.DefaultEndpoint {
+			c.serveHint = &serveHint{endpoint: endpoints[0], stderr: stderr}
+		}
+	}
 	f.connected = map[*cobra.Command]*Connector{cmd: c}
 	return c, nil
 }
@@ -130,6 +141,9 @@ func (c *Connector) Open(endpoints ...string) (*clientv3.Client, error) {
 		cfg.Logger = zap.New(c.Log)
 	}
 	cfg.DialOptions = append(cfg.DialOptions, append(c.transfer.dialOptions(cfg, endpoints), reconnectSoon)...)
+	if c.denials != nil {
+		cfg.DialOptions = append(cfg.DialOptions, c.denials.dialOptions(userOf(cfg))...)
+	}
 	client, err := clientv3.New(*cfg)
 	if err != nil && cfg.Username != "" && timedOut(err) {
 		return nil, &cmdline.Error{Code: cmdline.ExitNoConnection, Err: err, Hint: c.loginHint(err, endpoints, c.finding(c.Spec.DialTimeout, endpoints))}
@@ -317,10 +331,22 @@ func (c *Connector) At(endpoint string) *Connector {
 	return &one
 }
 
-// WrapError adds the exit code and a hint to the error of a request. It returns nil, and an error
-// that has an exit code, unchanged.
+// OtherCluster returns a copy of c for a second cluster, without the login and the terminal's hints of the first.
+func (c *Connector) OtherCluster(endpoints []string, secure *clientv3.SecureConfig) *Connector {
+	other := *c
+	other.Spec.Endpoints, other.Spec.Secure, other.Spec.Auth = endpoints, secure, nil
+	other.DefaultEndpoint, other.serveHint, other.denials = false, nil, nil
+	return &other
+}
+
+// WrapError adds the exit code and a hint to the error of a request. It returns nil for nil. An error that has an
+// exit code keeps that code, and only gets a hint about access.
 func (c *Connector) WrapError(err error, waited time.Duration) error {
-	if _, ok := errors.AsType[*cmdline.Error](err); ok || err == nil {
+	if err == nil {
+		return nil
+	}
+	if coded, ok := errors.AsType[*cmdline.Error](err); ok {
+		coded.Hint = cmp.Or(coded.Hint, c.AccessHint(err))
 		return err
 	}
 	return &cmdline.Error{Code: cmdline.ExitFailed, Err: err, Hint: c.Hint(err, c.Spec.Endpoints, waited)}

@@ -22,10 +22,14 @@ import (
 
 // Diagnose probes endpoints to find out why they do not answer. lasting reports
 // that a retry with the same settings cannot help. Under the names of etcd's
-// tools, which only wait for their time limit, found is nil.
+// tools, which only wait for their time limit, found is nil. A user at a terminal
+// learns at once if the default endpoint has no server.
 func (c *Connector) Diagnose(ctx context.Context, endpoints []string, timeout time.Duration) (found *doctor.Finding, lasting bool) {
 	if !c.Diagnoses {
 		return nil, false
+	}
+	if c.serveHint != nil {
+		c.serveHint.showIfNoServer(timeout)
 	}
 	spec := clientv3.ConfigSpec{Endpoints: endpoints, Secure: c.Spec.Secure}
 	return doctor.Connection(ctx, doctor.Options{Spec: spec, Timeout: timeout, ConnectionFlags: c.Flags})
@@ -69,7 +73,7 @@ func (c *Connector) FailFast(ctx context.Context, client *clientv3.Client, do fu
 	return err
 }
 
-// Hint returns advice for err if no member answered or a limit was reached. Other errors explain
+// Hint returns advice for err if no member answered, a limit was reached or access was denied. Other errors explain
 // themselves, and have no hint unless they bring one.
 func (c *Connector) Hint(err error, endpoints []string, waited time.Duration) string {
 	if told, ok := errors.AsType[*cmdline.Error](err); ok && told.Hint != "" {
@@ -85,7 +89,7 @@ func (c *Connector) Hint(err error, endpoints []string, waited time.Duration) st
 			"Try again later. \"%s\" names a tenant that is at a limit.", shell.ToCluster(c.Flags, "status"))
 	}
 	if !timedOut(err) {
-		return ""
+		return c.AccessHint(err)
 	}
 	if hint := c.transfer.hint(waited); hint != "" && !MemberLost(err) {
 		return hint

@@ -93,6 +93,10 @@ func GetCommand(f *connect.Program) *cobra.Command {
 		}
 		return c.Call(p, func(ctx context.Context, client *clientv3.Client) (output.Reply, error) {
 			resp, err := flags.get(ctx, client, key, opts)
+			oneKey := len(args) == 1 && !flags.prefix && !flags.fromKey
+			if err == nil && oneKey && resp.Count == 0 {
+				flags.suggestPrefix(ctx, cmd, client, key)
+			}
 			return output.GetReply((*pb.RangeResponse)(resp)), err
 		})
 	})

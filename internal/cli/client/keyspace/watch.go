@@ -79,7 +79,7 @@ beginning with the word watch; a line with the word progress requests a progress
 		if err != nil {
 			return err
 		}
-		w.printer = p
+		w.connector, w.printer = c, p
 		if w.client, err = c.Open(c.Spec.Endpoints...); err != nil {
 			return err
 		}
@@ -98,6 +98,7 @@ beginning with the word watch; a line with the word progress requests a progress
 // watcher is one run of the command.
 type watcher struct {
 	cmd            *cobra.Command
+	connector      *connect.Connector
 	client         *clientv3.Client
 	printer        *output.Printer
 	envKey, envEnd string
@@ -165,6 +166,9 @@ func (w *watcher) handleResponse(r *clientv3.WatchResponse, command []string) er
 	stdout, stderr := w.cmd.OutOrStdout(), w.cmd.ErrOrStderr()
 	if r.Canceled {
 		fmt.Fprintf(stderr, "watch was canceled (%v)\n", r.Err())
+		if hint := w.connector.AccessHint(r.Err()); hint != "" {
+			fmt.Fprintln(stderr, hint)
+		}
 	}
 	if r.IsProgressNotify() {
 		if _, err := fmt.Fprintf(stdout, "progress notify: %d\n", r.Header.GetRevision()); err != nil {

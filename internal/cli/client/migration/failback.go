@@ -116,9 +116,8 @@ func (o *failbackOptions) targetOptions(cmd *cobra.Command, here *connect.Connec
 	if err != nil {
 		return failback.Options{}, err
 	}
-	there := *here
-	there.Spec.Endpoints, there.Spec.Auth = o.to, nil
-	there.Spec.Secure = &clientv3.SecureConfig{Cert: o.cert, Key: o.key, Cacert: o.cacert, InsecureTransport: true}
+	there := here.OtherCluster(o.to,
+		&clientv3.SecureConfig{Cert: o.cert, Key: o.key, Cacert: o.cacert, InsecureTransport: true})
 	if there.Log != nil {
 		there.Log = &connect.LastError{}
 	}
@@ -132,7 +131,7 @@ func (o *failbackOptions) targetOptions(cmd *cobra.Command, here *connect.Connec
 			fmt.Fprintf(stderr, "%s\n", shell.Text(fmt.Sprintf(format, args...)))
 		},
 		Open: func(user, password string) (*clientv3.Client, error) {
-			login := there
+			login := *there
 			if user != "" {
 				login.Spec.Auth = &clientv3.AuthConfig{Username: user, Password: password}
 			}
@@ -145,7 +144,7 @@ func (o *failbackOptions) targetOptions(cmd *cobra.Command, here *connect.Connec
 			}
 			return c, err
 		},
-		Diagnose: func(ctx context.Context) error { return o.diagnose(ctx, &there) }}
+		Diagnose: func(ctx context.Context) error { return o.diagnose(ctx, there) }}
 	if progress.Screen == nil {
 		options.Progress = progressLines(options.Warn)
 	}

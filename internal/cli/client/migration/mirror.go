@@ -74,9 +74,8 @@ revisions are not copied.`,
 		if err != nil {
 			return err
 		}
-		to := *from
-		to.Spec.Endpoints = []string{args[0]}
-		to.Spec.Secure = &clientv3.SecureConfig{Cert: m.cert, Key: m.key, Cacert: m.cacert, InsecureTransport: m.insecure}
+		to := from.OtherCluster([]string{args[0]},
+			&clientv3.SecureConfig{Cert: m.cert, Key: m.key, Cacert: m.cacert, InsecureTransport: m.insecure})
 		there := connect.Globals{User: m.user, Password: m.password}
 		if to.Spec.Auth, err = there.Auth(there.User, cmd.InOrStdin(), cmd.ErrOrStderr()); err != nil {
 			return cmdline.WithExitCode(cmdline.ExitFailed, err)

@@ -62,9 +62,8 @@ It exits with 0 if both hold the same, and with 1 if not.`,
 		if err != nil {
 			return err
 		}
-		there := *here
-		there.Spec.Endpoints = o.against
-		there.Spec.Secure = &clientv3.SecureConfig{Cert: o.cert, Key: o.key, Cacert: o.cacert, InsecureTransport: true}
+		there := here.OtherCluster(o.against,
+			&clientv3.SecureConfig{Cert: o.cert, Key: o.key, Cacert: o.cacert, InsecureTransport: true})
 		if there.Spec.Auth, err = o.auth(cmd); err != nil {
 			return err
 		}
@@ -73,7 +72,7 @@ It exits with 0 if both hold the same, and with 1 if not.`,
 		for i, side := range []struct {
 			c    *connect.Connector
 			name string
-		}{{here, "this cluster"}, {&there, "the other cluster"}} {
+		}{{here, "this cluster"}, {there, "the other cluster"}} {
 			client, err := side.c.Open(side.c.Spec.Endpoints...)
 			if err != nil {
 				return err

@@ -16,7 +16,7 @@ var quotedCommand = regexp.MustCompile(`"(holdfast|chmod|chown) [^"]+"`)
 
 // offlineCommands lists the commands of holdfast that do not talk to a cluster.
 var offlineCommands = []string{"import", "inspect", "doctor", "restore", "recover", "key new", "archive verify",
-	"snapshot export"}
+	"snapshot export", "serve"}
 
 // advise turns one line of advice into a Step. fill replaces the placeholders in a text. Commands in double quotes are made ready
 // to be pasted into a shell, and those that talk to the cluster get the connection flags. The first of them is the Step's

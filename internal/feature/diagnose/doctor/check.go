@@ -83,7 +83,7 @@ func (f *facts) checkQuorum(r *findingList) {
 		}
 	}
 	if silent == len(f.endpoints) {
-		r.add("no-endpoint-answers", "endpoints", strings.Join(given, ", "))
+		r.addAdvised("no-endpoint-answers", f.adviceWithoutAnswers(), "endpoints", strings.Join(given, ", "))
 	}
 	for _, m := range f.endpoints {
 		if !m.unreachable() {

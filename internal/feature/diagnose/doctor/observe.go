@@ -30,6 +30,7 @@ type Options struct {
 	Timeout         time.Duration       // time limit of each request; 0 means 5 s
 	Limits          Limits              // the zero value means DefaultLimits
 	ConnectionFlags []string            // the flags to reach the cluster, for the commands in the advice
+	DefaultEndpoint bool                // the user has named no cluster, so Spec has the default endpoint
 	// Quick limits the examination to what the members report. It reads no keys, compares no hashes, and asks other
 	// members than the given ones only if the reports leave their state open.
 	Quick bool
@@ -111,6 +112,7 @@ func (o *endpointState) is(u string) bool {
 type facts struct {
 	limits          Limits
 	connectionFlags []string
+	defaultEndpoint bool
 	now             time.Time
 	endpoints       []*endpointState
 	members         []*etcdserverpb.Member       // as listed by one of them; empty if no member has answered
@@ -187,7 +189,8 @@ func observeMembers(ctx context.Context, o *Options) (*facts, error) {
 		return nil, err
 	}
 	config.Logger = zap.NewNop() // problems are reported as findings
-	f := &facts{limits: o.Limits, connectionFlags: o.ConnectionFlags, now: time.Now()}
+	f := &facts{limits: o.Limits, connectionFlags: o.ConnectionFlags, defaultEndpoint: o.DefaultEndpoint,
+		now: time.Now()}
 	for _, endpoint := range o.Spec.Endpoints {
 		f.endpoints = append(f.endpoints, &endpointState{address: address{endpoint: endpoint}})
 	}
