@@ -78,7 +78,7 @@ func (s sources) render(o Options) (map[string][]byte, error) {
 	if site["search-index.js"], err = searchIndex(pages, groups); err != nil {
 		return nil, fmt.Errorf("write the search index: %w", err)
 	}
-	for _, name := range []string{"icon.svg", "manual.css", "search.js"} {
+	for _, name := range []string{"copy.js", "icon.svg", "manual.css", "search.js"} {
 		if site[name], err = frame.ReadFile("files/" + name); err != nil {
 			return nil, fmt.Errorf("read the frame of the manual: %w", err)
 		}
