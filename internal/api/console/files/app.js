@@ -31,9 +31,16 @@ const pages = [
 
 const main = el('main', { id: 'main', tabindex: '-1' })
 const bar = el('header')
+// In a narrow window, this button names the page, and opens the rest of the header.
+const menu = button('Menu', () => expandMenu(menu.ariaExpanded !== 'true'), { class: 'menu', 'aria-expanded': 'false' })
 let leave = () => {}
 let shownPage = ''
 let shownTo = null // the user whom the page was made for; null before there is one
+
+/** @param {boolean} expanded */
+function expandMenu(expanded) {
+  menu.ariaExpanded = String(expanded)
+}
 
 // offered returns the pages of this session. One that began without a quorum has only the overview.
 const offered = () => api.session.outage ? pages.slice(0, 1) : pages
@@ -56,6 +63,7 @@ function show() {
   fill(main, page)
   if (shownPage && shownPage !== name) main.focus()
   shownPage = name
+  fill(menu, title).ariaLabel = 'Menu: ' + title
   mark()
 }
 
@@ -75,7 +83,9 @@ function frame(s) {
     el('a', { class: 'brand', href: '#/', title: 'Member ' + s.id + ', Holdfast ' + s.version }, 'Holdfast ', el('span', { class: 'dim' }, s.member)),
     s.signIn ? null : [
       healthMark,
-      el('nav', { 'aria-label': 'Pages' }, offered().map(([name, title]) => el('a', { href: '#/' + name }, title))),
+      menu,
+      el('nav', { 'aria-label': 'Pages', onclick: () => expandMenu(false) },
+        offered().map(([name, title]) => el('a', { href: '#/' + name }, title))),
       el('div', { class: 'who' },
         s.mayEdit ? toggle(s) : el('span', { class: 'dim', title: 'Start the member with --console=write to change data here.' }, 'Read-only'),
         s.user ? el('span', { class: 'user' }, s.user) : null,

@@ -16,7 +16,7 @@ const listedEvents = 30
 
 /**
  * @typedef {object} View what the address bar keeps
- * @property {number} span ms that the graphs cover
+ * @property {number} span ms that the graphs cover; 0 fits them to the records of the last hour
  * @property {number} at the time in their middle; 0 if they end now
  * @property {string} member the only one that they show; empty for all
  */
@@ -29,8 +29,19 @@ const listedEvents = 30
 function viewOf(address) {
   const given = new URLSearchParams(address)
   const at = Math.min(Date.now(), Math.max(0, Math.round(Number(given.get('at')) || 0)))
-  const span = periods.find(([, ms]) => ms === Number(given.get('span')))?.[1] ?? (at ? 10 * minute : hour)
+  const span = periods.find(([, ms]) => ms === Number(given.get('span')))?.[1] ?? (at ? 10 * minute : 0)
   return { span, at, member: given.get('member') ?? '' }
+}
+
+/**
+ * fittedSpan returns the ms that the graphs need for all points and events, from a minute to an hour.
+ * @param {{time: number | string}[]} records
+ * @param {number} until
+ * @returns {number}
+ */
+export function fittedSpan(records, until) {
+  const oldest = Math.min(...records.map(record => Number(record.time)))
+  return Math.min(hour, Math.max(minute, until - oldest))
 }
 
 /**
@@ -63,15 +74,19 @@ export function timeline(address) {
   const drawings = definitions.map(d => graph(d.title, d.unit, d.lines,
     at => drawings.forEach(g => g.point(at)), select))
   const period = el('select', { onchange: () => change({ span: Number(period.value) }) },
+    el('option', { value: 0 }, 'Up to 1 hour'),
     periods.map(([text, ms]) => el('option', { value: ms }, text)))
   const member = el('select', { onchange: () => change({ member: member.value }) })
   const now = button('Back to now', () => change({ at: 0 }))
+  const requestedSpan = () => view.span || hour
+  let drawnSpan = requestedSpan()
   let listsAll = false
   let [reads, selections, readAt] = [0, 0, 0] // the counters tell a late response from the latest one
 
   /** @param {Partial<View>} changes */
   function change(changes) {
     Object.assign(view, changes)
+    if (!view.span) view.at = 0 // a fitted period ends now
     amend('#/load/' + new URLSearchParams(Object.entries(view).filter(([, v]) => v).map(([k, v]) => [k, String(v)])))
     return read()
   }
@@ -83,7 +98,7 @@ export function timeline(address) {
     const content = await details(since, until).catch(problem)
     if (own !== selections) return
     const [, span] = periods.find(([, ms]) => ms >= until - since) ?? periods[periods.length - 1]
-    const zoom = span < view.span && button('Zoom in', () => change({ span, at: Math.round((since + until) / 2) }))
+    const zoom = span < drawnSpan && button('Zoom in', () => change({ span, at: Math.round((since + until) / 2) }))
     const close = button('Close', () => {
       selection.hidden = true
       drawings.forEach(d => d.highlight(null))
@@ -94,7 +109,7 @@ export function timeline(address) {
   async function read() {
     const own = ++reads
     const until = view.at ? Math.min(Date.now(), view.at + view.span / 2) : Date.now()
-    const since = Math.max(0, until - view.span)
+    const since = Math.max(0, until - requestedSpan())
     period.value = view.span
     now.hidden = !view.at
     try {
@@ -118,9 +133,10 @@ export function timeline(address) {
       member.value = view.member
     }
     const chosen = members.filter(m => !view.member || m.name === view.member)
+    drawnSpan = view.span || fittedSpan([...members.flatMap(m => m.points ?? []), ...story.events], until)
     definitions.forEach((definition, i) => {
       const { lines, points } = linesOf(definition, chosen)
-      drawings[i].draw(points, Number(load.step), view.span, { lines, until, events: story.events })
+      drawings[i].draw(points, Number(load.step), drawnSpan, { lines, until, events: story.events })
     })
     fill(said, gapList(load.gaps), story.more && el('p', { class: 'dim' }, 'Only the newest 1,000 events are marked.'))
     const listed = listsAll ? story.events : story.events.slice(-listedEvents)
@@ -134,7 +150,7 @@ export function timeline(address) {
   }
 
   // A long period costs every member a read of its record, and gets a new point only now and then.
-  const [, stop] = repeat(() => Date.now() - readAt >= view.span / 1000 && read())
+  const [, stop] = repeat(() => Date.now() - readAt >= requestedSpan() / 1000 && read())
   if (view.at) select(view.at - 9000, view.at - 1000)
   const tools = el('div', { class: 'tools' },
     el('label', {}, el('span', {}, 'Period'), period), el('label', {}, el('span', {}, 'Graphs of'), member), now,
