@@ -1601,10 +1601,13 @@ func (x *QueuesResponse) GetMore() bool {
 }
 
 type Queue struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          []byte                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`             // of the lock or the election
-	Contenders    []*Contender           `protobuf:"bytes,2,rep,name=contenders,proto3" json:"contenders,omitempty"` // the first one holds it; at most 100
-	All           int64                  `protobuf:"varint,3,opt,name=all,proto3" json:"all,omitempty"`              // how many there are
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Name       []byte                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`             // of the lock or the election
+	Contenders []*Contender           `protobuf:"bytes,2,rep,name=contenders,proto3" json:"contenders,omitempty"` // the oldest first; at most 100
+	All        int64                  `protobuf:"varint,3,opt,name=all,proto3" json:"all,omitempty"`              // how many there are
+	// The first contender is the holder, unless one of the following fields is set.
+	Blocker       *Contender `protobuf:"bytes,4,opt,name=blocker,proto3" json:"blocker,omitempty"`                                   // the oldest key below the name, if it is older than all contenders; they all wait for it
+	HolderUnknown bool       `protobuf:"varint,5,opt,name=holder_unknown,json=holderUnknown,proto3" json:"holder_unknown,omitempty"` // the caller may not read all keys below the name
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1658,6 +1661,20 @@ func (x *Queue) GetAll() int64 {
 		return x.All
 	}
 	return 0
+}
+
+func (x *Queue) GetBlocker() *Contender {
+	if x != nil {
+		return x.Blocker
+	}
+	return nil
+}
+
+func (x *Queue) GetHolderUnknown() bool {
+	if x != nil {
+		return x.HolderUnknown
+	}
+	return false
 }
 
 type Contender struct {
@@ -1949,11 +1966,13 @@ func (x *LeaseSummary) GetOwner() string {
 }
 
 type EventsRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Since         int64                  `protobuf:"varint,1,opt,name=since,proto3" json:"since,omitempty"`
-	Until         int64                  `protobuf:"varint,2,opt,name=until,proto3" json:"until,omitempty"`         // 0 means no limit
-	Limit         int64                  `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`         // the newest so many: 1000 if it is 0, and at most 10000
-	Incidents     bool                   `protobuf:"varint,4,opt,name=incidents,proto3" json:"incidents,omitempty"` // only incidents
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Since     int64                  `protobuf:"varint,1,opt,name=since,proto3" json:"since,omitempty"`
+	Until     int64                  `protobuf:"varint,2,opt,name=until,proto3" json:"until,omitempty"`         // 0 means no limit
+	Limit     int64                  `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`         // the newest so many: 1000 if it is 0, and at most 10000
+	Incidents bool                   `protobuf:"varint,4,opt,name=incidents,proto3" json:"incidents,omitempty"` // only incidents
+	// Leaves out the events that are marked as merged, before the limit applies. Releases up to 0.6.0 ignore it.
+	WithoutMerged bool `protobuf:"varint,5,opt,name=without_merged,json=withoutMerged,proto3" json:"without_merged,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2012,6 +2031,13 @@ func (x *EventsRequest) GetLimit() int64 {
 func (x *EventsRequest) GetIncidents() bool {
 	if x != nil {
 		return x.Incidents
+	}
+	return false
+}
+
+func (x *EventsRequest) GetWithoutMerged() bool {
+	if x != nil {
+		return x.WithoutMerged
 	}
 	return false
 }
@@ -2104,6 +2130,8 @@ type RecordedEvent struct {
 	CulpritAmount int64  `protobuf:"varint,14,opt,name=culprit_amount,json=culpritAmount,proto3" json:"culprit_amount,omitempty"` // how much of amount came from this member's clients
 	Advice        string `protobuf:"bytes,15,opt,name=advice,proto3" json:"advice,omitempty"`                                     // in a response, text includes it
 	Merged        bool   `protobuf:"varint,16,opt,name=merged,proto3" json:"merged,omitempty"`                                    // another event tells this one too, so a list for people may leave it out; not stored
+	// Only in a restart loop's event: the times of the member's recent crashes, whose own events it may have replaced.
+	CrashTimes    []int64 `protobuf:"varint,17,rep,packed,name=crash_times,json=crashTimes,proto3" json:"crash_times,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2248,6 +2276,13 @@ func (x *RecordedEvent) GetMerged() bool {
 		return x.Merged
 	}
 	return false
+}
+
+func (x *RecordedEvent) GetCrashTimes() []int64 {
+	if x != nil {
+		return x.CrashTimes
+	}
+	return nil
 }
 
 // RecordGap says that a response lacks a member's record, or a part of it.
@@ -3000,13 +3035,15 @@ const file_internal_holdfastpb_browse_proto_rawDesc = "" +
 	"\x0eQueuesResponse\x123\n" +
 	"\x06header\x18\x01 \x01(\v2\x1b.holdfast.v1.ResponseHeaderR\x06header\x12*\n" +
 	"\x06queues\x18\x02 \x03(\v2\x12.holdfast.v1.QueueR\x06queues\x12\x12\n" +
-	"\x04more\x18\x03 \x01(\bR\x04more\"e\n" +
+	"\x04more\x18\x03 \x01(\bR\x04more\"\xbe\x01\n" +
 	"\x05Queue\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\fR\x04name\x126\n" +
 	"\n" +
 	"contenders\x18\x02 \x03(\v2\x16.holdfast.v1.ContenderR\n" +
 	"contenders\x12\x10\n" +
-	"\x03all\x18\x03 \x01(\x03R\x03all\"}\n" +
+	"\x03all\x18\x03 \x01(\x03R\x03all\x120\n" +
+	"\ablocker\x18\x04 \x01(\v2\x16.holdfast.v1.ContenderR\ablocker\x12%\n" +
+	"\x0eholder_unknown\x18\x05 \x01(\bR\rholderUnknown\"}\n" +
 	"\tContender\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
 	"\x05lease\x18\x02 \x01(\x03R\x05lease\x12\x18\n" +
@@ -3032,17 +3069,18 @@ const file_internal_holdfastpb_browse_proto_rawDesc = "" +
 	"\aseconds\x18\x03 \x01(\x03R\aseconds\x12\x12\n" +
 	"\x04keys\x18\x04 \x03(\fR\x04keys\x12\x19\n" +
 	"\ball_keys\x18\x05 \x01(\x03R\aallKeys\x12\x14\n" +
-	"\x05owner\x18\x06 \x01(\tR\x05owner\"o\n" +
+	"\x05owner\x18\x06 \x01(\tR\x05owner\"\x96\x01\n" +
 	"\rEventsRequest\x12\x14\n" +
 	"\x05since\x18\x01 \x01(\x03R\x05since\x12\x14\n" +
 	"\x05until\x18\x02 \x01(\x03R\x05until\x12\x14\n" +
 	"\x05limit\x18\x03 \x01(\x03R\x05limit\x12\x1c\n" +
-	"\tincidents\x18\x04 \x01(\bR\tincidents\"\xb9\x01\n" +
+	"\tincidents\x18\x04 \x01(\bR\tincidents\x12%\n" +
+	"\x0ewithout_merged\x18\x05 \x01(\bR\rwithoutMerged\"\xb9\x01\n" +
 	"\x0eEventsResponse\x123\n" +
 	"\x06header\x18\x01 \x01(\v2\x1b.holdfast.v1.ResponseHeaderR\x06header\x122\n" +
 	"\x06events\x18\x02 \x03(\v2\x1a.holdfast.v1.RecordedEventR\x06events\x12\x12\n" +
 	"\x04more\x18\x03 \x01(\bR\x04more\x12*\n" +
-	"\x04gaps\x18\x04 \x03(\v2\x16.holdfast.v1.RecordGapR\x04gaps\"\x8e\x03\n" +
+	"\x04gaps\x18\x04 \x03(\v2\x16.holdfast.v1.RecordGapR\x04gaps\"\xaf\x03\n" +
 	"\rRecordedEvent\x12\x12\n" +
 	"\x04time\x18\x01 \x01(\x03R\x04time\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x16\n" +
@@ -3060,7 +3098,9 @@ const file_internal_holdfastpb_browse_proto_rawDesc = "" +
 	"\aculprit\x18\r \x01(\tR\aculprit\x12%\n" +
 	"\x0eculprit_amount\x18\x0e \x01(\x03R\rculpritAmount\x12\x16\n" +
 	"\x06advice\x18\x0f \x01(\tR\x06advice\x12\x16\n" +
-	"\x06merged\x18\x10 \x01(\bR\x06merged\"S\n" +
+	"\x06merged\x18\x10 \x01(\bR\x06merged\x12\x1f\n" +
+	"\vcrash_times\x18\x11 \x03(\x03R\n" +
+	"crashTimes\"S\n" +
 	"\tRecordGap\x12\x16\n" +
 	"\x06member\x18\x01 \x01(\tR\x06member\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x16\n" +
@@ -3201,48 +3241,49 @@ var file_internal_holdfastpb_browse_proto_depIdxs = []int32{
 	35, // 16: holdfast.v1.QueuesResponse.header:type_name -> holdfast.v1.ResponseHeader
 	20, // 17: holdfast.v1.QueuesResponse.queues:type_name -> holdfast.v1.Queue
 	21, // 18: holdfast.v1.Queue.contenders:type_name -> holdfast.v1.Contender
-	0,  // 19: holdfast.v1.LeasesRequest.order:type_name -> holdfast.v1.LeasesRequest.Order
-	35, // 20: holdfast.v1.LeasesResponse.header:type_name -> holdfast.v1.ResponseHeader
-	24, // 21: holdfast.v1.LeasesResponse.leases:type_name -> holdfast.v1.LeaseSummary
-	35, // 22: holdfast.v1.EventsResponse.header:type_name -> holdfast.v1.ResponseHeader
-	27, // 23: holdfast.v1.EventsResponse.events:type_name -> holdfast.v1.RecordedEvent
-	28, // 24: holdfast.v1.EventsResponse.gaps:type_name -> holdfast.v1.RecordGap
-	35, // 25: holdfast.v1.LoadResponse.header:type_name -> holdfast.v1.ResponseHeader
-	31, // 26: holdfast.v1.LoadResponse.members:type_name -> holdfast.v1.MemberRecord
-	34, // 27: holdfast.v1.LoadResponse.clients:type_name -> holdfast.v1.ClientLoad
-	13, // 28: holdfast.v1.LoadResponse.slowest:type_name -> holdfast.v1.SlowCall
-	28, // 29: holdfast.v1.LoadResponse.gaps:type_name -> holdfast.v1.RecordGap
-	17, // 30: holdfast.v1.MemberRecord.points:type_name -> holdfast.v1.Point
-	32, // 31: holdfast.v1.MemberRecord.total:type_name -> holdfast.v1.Period
-	17, // 32: holdfast.v1.Period.point:type_name -> holdfast.v1.Point
-	33, // 33: holdfast.v1.Period.calls:type_name -> holdfast.v1.CallTotals
-	34, // 34: holdfast.v1.Period.clients:type_name -> holdfast.v1.ClientLoad
-	13, // 35: holdfast.v1.Period.slowest:type_name -> holdfast.v1.SlowCall
-	1,  // 36: holdfast.v1.Browse.Level:input_type -> holdfast.v1.LevelRequest
-	4,  // 37: holdfast.v1.Browse.Search:input_type -> holdfast.v1.SearchRequest
-	6,  // 38: holdfast.v1.Browse.Largest:input_type -> holdfast.v1.LargestRequest
-	10, // 39: holdfast.v1.Browse.Busiest:input_type -> holdfast.v1.BusiestRequest
-	15, // 40: holdfast.v1.Browse.Figures:input_type -> holdfast.v1.FiguresRequest
-	25, // 41: holdfast.v1.Browse.Events:input_type -> holdfast.v1.EventsRequest
-	29, // 42: holdfast.v1.Browse.Load:input_type -> holdfast.v1.LoadRequest
-	18, // 43: holdfast.v1.Browse.Queues:input_type -> holdfast.v1.QueuesRequest
-	22, // 44: holdfast.v1.Browse.Leases:input_type -> holdfast.v1.LeasesRequest
-	8,  // 45: holdfast.v1.Browse.Can:input_type -> holdfast.v1.CanRequest
-	2,  // 46: holdfast.v1.Browse.Level:output_type -> holdfast.v1.LevelResponse
-	5,  // 47: holdfast.v1.Browse.Search:output_type -> holdfast.v1.SearchResponse
-	7,  // 48: holdfast.v1.Browse.Largest:output_type -> holdfast.v1.LargestResponse
-	11, // 49: holdfast.v1.Browse.Busiest:output_type -> holdfast.v1.BusiestResponse
-	16, // 50: holdfast.v1.Browse.Figures:output_type -> holdfast.v1.FiguresResponse
-	26, // 51: holdfast.v1.Browse.Events:output_type -> holdfast.v1.EventsResponse
-	30, // 52: holdfast.v1.Browse.Load:output_type -> holdfast.v1.LoadResponse
-	19, // 53: holdfast.v1.Browse.Queues:output_type -> holdfast.v1.QueuesResponse
-	23, // 54: holdfast.v1.Browse.Leases:output_type -> holdfast.v1.LeasesResponse
-	9,  // 55: holdfast.v1.Browse.Can:output_type -> holdfast.v1.CanResponse
-	46, // [46:56] is the sub-list for method output_type
-	36, // [36:46] is the sub-list for method input_type
-	36, // [36:36] is the sub-list for extension type_name
-	36, // [36:36] is the sub-list for extension extendee
-	0,  // [0:36] is the sub-list for field type_name
+	21, // 19: holdfast.v1.Queue.blocker:type_name -> holdfast.v1.Contender
+	0,  // 20: holdfast.v1.LeasesRequest.order:type_name -> holdfast.v1.LeasesRequest.Order
+	35, // 21: holdfast.v1.LeasesResponse.header:type_name -> holdfast.v1.ResponseHeader
+	24, // 22: holdfast.v1.LeasesResponse.leases:type_name -> holdfast.v1.LeaseSummary
+	35, // 23: holdfast.v1.EventsResponse.header:type_name -> holdfast.v1.ResponseHeader
+	27, // 24: holdfast.v1.EventsResponse.events:type_name -> holdfast.v1.RecordedEvent
+	28, // 25: holdfast.v1.EventsResponse.gaps:type_name -> holdfast.v1.RecordGap
+	35, // 26: holdfast.v1.LoadResponse.header:type_name -> holdfast.v1.ResponseHeader
+	31, // 27: holdfast.v1.LoadResponse.members:type_name -> holdfast.v1.MemberRecord
+	34, // 28: holdfast.v1.LoadResponse.clients:type_name -> holdfast.v1.ClientLoad
+	13, // 29: holdfast.v1.LoadResponse.slowest:type_name -> holdfast.v1.SlowCall
+	28, // 30: holdfast.v1.LoadResponse.gaps:type_name -> holdfast.v1.RecordGap
+	17, // 31: holdfast.v1.MemberRecord.points:type_name -> holdfast.v1.Point
+	32, // 32: holdfast.v1.MemberRecord.total:type_name -> holdfast.v1.Period
+	17, // 33: holdfast.v1.Period.point:type_name -> holdfast.v1.Point
+	33, // 34: holdfast.v1.Period.calls:type_name -> holdfast.v1.CallTotals
+	34, // 35: holdfast.v1.Period.clients:type_name -> holdfast.v1.ClientLoad
+	13, // 36: holdfast.v1.Period.slowest:type_name -> holdfast.v1.SlowCall
+	1,  // 37: holdfast.v1.Browse.Level:input_type -> holdfast.v1.LevelRequest
+	4,  // 38: holdfast.v1.Browse.Search:input_type -> holdfast.v1.SearchRequest
+	6,  // 39: holdfast.v1.Browse.Largest:input_type -> holdfast.v1.LargestRequest
+	10, // 40: holdfast.v1.Browse.Busiest:input_type -> holdfast.v1.BusiestRequest
+	15, // 41: holdfast.v1.Browse.Figures:input_type -> holdfast.v1.FiguresRequest
+	25, // 42: holdfast.v1.Browse.Events:input_type -> holdfast.v1.EventsRequest
+	29, // 43: holdfast.v1.Browse.Load:input_type -> holdfast.v1.LoadRequest
+	18, // 44: holdfast.v1.Browse.Queues:input_type -> holdfast.v1.QueuesRequest
+	22, // 45: holdfast.v1.Browse.Leases:input_type -> holdfast.v1.LeasesRequest
+	8,  // 46: holdfast.v1.Browse.Can:input_type -> holdfast.v1.CanRequest
+	2,  // 47: holdfast.v1.Browse.Level:output_type -> holdfast.v1.LevelResponse
+	5,  // 48: holdfast.v1.Browse.Search:output_type -> holdfast.v1.SearchResponse
+	7,  // 49: holdfast.v1.Browse.Largest:output_type -> holdfast.v1.LargestResponse
+	11, // 50: holdfast.v1.Browse.Busiest:output_type -> holdfast.v1.BusiestResponse
+	16, // 51: holdfast.v1.Browse.Figures:output_type -> holdfast.v1.FiguresResponse
+	26, // 52: holdfast.v1.Browse.Events:output_type -> holdfast.v1.EventsResponse
+	30, // 53: holdfast.v1.Browse.Load:output_type -> holdfast.v1.LoadResponse
+	19, // 54: holdfast.v1.Browse.Queues:output_type -> holdfast.v1.QueuesResponse
+	23, // 55: holdfast.v1.Browse.Leases:output_type -> holdfast.v1.LeasesResponse
+	9,  // 56: holdfast.v1.Browse.Can:output_type -> holdfast.v1.CanResponse
+	47, // [47:57] is the sub-list for method output_type
+	37, // [37:47] is the sub-list for method input_type
+	37, // [37:37] is the sub-list for extension type_name
+	37, // [37:37] is the sub-list for extension extendee
+	0,  // [0:37] is the sub-list for field type_name
 }
 
 func init() { file_internal_holdfastpb_browse_proto_init() }

@@ -552,8 +552,12 @@ type MemberDetails struct {
 	BackupTimes    []int64          `protobuf:"varint,40,rep,packed,name=backup_times,json=backupTimes,proto3" json:"backup_times,omitempty"`  // of the last backups that were confirmed to it, in seconds since 1970
 	Tenants        int64            `protobuf:"varint,50,opt,name=tenants,proto3" json:"tenants,omitempty"`                                    // how many the cluster has
 	TenantWarnings []*TenantWarning `protobuf:"bytes,51,rep,name=tenant_warnings,json=tenantWarnings,proto3" json:"tenant_warnings,omitempty"` // by tenant; those about watches differ between members
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Why parts of the member fail, by the id of the doctor's finding. Only the role root gets them, and not from
+	// GetWithoutQuorum. Releases up to 0.6.0 tell none.
+	Reasons       map[string]string `protobuf:"bytes,60,rep,name=reasons,proto3" json:"reasons,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	ServesManual  bool              `protobuf:"varint,61,opt,name=serves_manual,json=servesManual,proto3" json:"serves_manual,omitempty"` // a browser without a certificate gets the manual at the member's client URLs
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *MemberDetails) Reset() {
@@ -703,6 +707,20 @@ func (x *MemberDetails) GetTenantWarnings() []*TenantWarning {
 		return x.TenantWarnings
 	}
 	return nil
+}
+
+func (x *MemberDetails) GetReasons() map[string]string {
+	if x != nil {
+		return x.Reasons
+	}
+	return nil
+}
+
+func (x *MemberDetails) GetServesManual() bool {
+	if x != nil {
+		return x.ServesManual
+	}
+	return false
 }
 
 // MemberHistory tells the history of a member apart from others with the same cluster id.
@@ -1175,7 +1193,7 @@ const file_internal_holdfastpb_overview_proto_rawDesc = "" +
 	"\ametrics\x18\x06 \x01(\tR\ametrics\x12\x18\n" +
 	"\aunready\x18\a \x03(\tR\aunready\x12\x18\n" +
 	"\arelease\x18\b \x01(\tR\arelease\x124\n" +
-	"\adetails\x18\t \x01(\v2\x1a.holdfast.v1.MemberDetailsR\adetails\"\xae\x05\n" +
+	"\adetails\x18\t \x01(\v2\x1a.holdfast.v1.MemberDetailsR\adetails\"\xd2\x06\n" +
 	"\rMemberDetails\x12\x1d\n" +
 	"\n" +
 	"last_index\x18\x01 \x01(\x04R\tlastIndex\x12\x1b\n" +
@@ -1198,7 +1216,12 @@ const file_internal_holdfastpb_overview_proto_rawDesc = "" +
 	"\x0foutgoing_voters\x18\a \x03(\x04R\x0eoutgoingVoters\x12!\n" +
 	"\fbackup_times\x18( \x03(\x03R\vbackupTimes\x12\x18\n" +
 	"\atenants\x182 \x01(\x03R\atenants\x12C\n" +
-	"\x0ftenant_warnings\x183 \x03(\v2\x1a.holdfast.v1.TenantWarningR\x0etenantWarnings\"\xf3\x01\n" +
+	"\x0ftenant_warnings\x183 \x03(\v2\x1a.holdfast.v1.TenantWarningR\x0etenantWarnings\x12A\n" +
+	"\areasons\x18< \x03(\v2'.holdfast.v1.MemberDetails.ReasonsEntryR\areasons\x12#\n" +
+	"\rserves_manual\x18= \x01(\bR\fservesManual\x1a:\n" +
+	"\fReasonsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xf3\x01\n" +
 	"\rMemberHistory\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\x125\n" +
 	"\x03met\x18\x02 \x03(\v2#.holdfast.v1.MemberHistory.MetEntryR\x03met\x12\x1e\n" +
@@ -1257,7 +1280,7 @@ func file_internal_holdfastpb_overview_proto_rawDescGZIP() []byte {
 	return file_internal_holdfastpb_overview_proto_rawDescData
 }
 
-var file_internal_holdfastpb_overview_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
+var file_internal_holdfastpb_overview_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
 var file_internal_holdfastpb_overview_proto_goTypes = []any{
 	(*OverviewRequest)(nil),         // 0: holdfast.v1.OverviewRequest
 	(*OverviewPasswordRequest)(nil), // 1: holdfast.v1.OverviewPasswordRequest
@@ -1272,38 +1295,40 @@ var file_internal_holdfastpb_overview_proto_goTypes = []any{
 	(*ArchiveKeysRequest)(nil),      // 10: holdfast.v1.ArchiveKeysRequest
 	(*ArchiveKeysResponse)(nil),     // 11: holdfast.v1.ArchiveKeysResponse
 	(*LineKeys)(nil),                // 12: holdfast.v1.LineKeys
-	nil,                             // 13: holdfast.v1.MemberHistory.MetEntry
-	(*ResponseHeader)(nil),          // 14: holdfast.v1.ResponseHeader
-	(*EventsResponse)(nil),          // 15: holdfast.v1.EventsResponse
-	(*Member)(nil),                  // 16: holdfast.v1.Member
-	(*TenantWarning)(nil),           // 17: holdfast.v1.TenantWarning
+	nil,                             // 13: holdfast.v1.MemberDetails.ReasonsEntry
+	nil,                             // 14: holdfast.v1.MemberHistory.MetEntry
+	(*ResponseHeader)(nil),          // 15: holdfast.v1.ResponseHeader
+	(*EventsResponse)(nil),          // 16: holdfast.v1.EventsResponse
+	(*Member)(nil),                  // 17: holdfast.v1.Member
+	(*TenantWarning)(nil),           // 18: holdfast.v1.TenantWarning
 }
 var file_internal_holdfastpb_overview_proto_depIdxs = []int32{
-	14, // 0: holdfast.v1.OverviewResponse.header:type_name -> holdfast.v1.ResponseHeader
+	15, // 0: holdfast.v1.OverviewResponse.header:type_name -> holdfast.v1.ResponseHeader
 	5,  // 1: holdfast.v1.OverviewResponse.members:type_name -> holdfast.v1.MemberReport
 	4,  // 2: holdfast.v1.OverviewResponse.alarms:type_name -> holdfast.v1.OverviewAlarm
-	15, // 3: holdfast.v1.OverviewResponse.incidents:type_name -> holdfast.v1.EventsResponse
+	16, // 3: holdfast.v1.OverviewResponse.incidents:type_name -> holdfast.v1.EventsResponse
 	3,  // 4: holdfast.v1.OverviewResponse.live_growth:type_name -> holdfast.v1.KeyGrowth
 	3,  // 5: holdfast.v1.OverviewResponse.stored_growth:type_name -> holdfast.v1.KeyGrowth
-	16, // 6: holdfast.v1.MemberReport.member:type_name -> holdfast.v1.Member
+	17, // 6: holdfast.v1.MemberReport.member:type_name -> holdfast.v1.Member
 	6,  // 7: holdfast.v1.MemberReport.details:type_name -> holdfast.v1.MemberDetails
 	8,  // 8: holdfast.v1.MemberDetails.certificates:type_name -> holdfast.v1.MemberCertificate
 	9,  // 9: holdfast.v1.MemberDetails.keys:type_name -> holdfast.v1.MemberKeys
 	7,  // 10: holdfast.v1.MemberDetails.history:type_name -> holdfast.v1.MemberHistory
-	17, // 11: holdfast.v1.MemberDetails.tenant_warnings:type_name -> holdfast.v1.TenantWarning
-	13, // 12: holdfast.v1.MemberHistory.met:type_name -> holdfast.v1.MemberHistory.MetEntry
-	12, // 13: holdfast.v1.ArchiveKeysResponse.lines:type_name -> holdfast.v1.LineKeys
-	0,  // 14: holdfast.v1.Overview.Get:input_type -> holdfast.v1.OverviewRequest
-	1,  // 15: holdfast.v1.Overview.GetWithoutQuorum:input_type -> holdfast.v1.OverviewPasswordRequest
-	10, // 16: holdfast.v1.Overview.ArchiveKeys:input_type -> holdfast.v1.ArchiveKeysRequest
-	2,  // 17: holdfast.v1.Overview.Get:output_type -> holdfast.v1.OverviewResponse
-	2,  // 18: holdfast.v1.Overview.GetWithoutQuorum:output_type -> holdfast.v1.OverviewResponse
-	11, // 19: holdfast.v1.Overview.ArchiveKeys:output_type -> holdfast.v1.ArchiveKeysResponse
-	17, // [17:20] is the sub-list for method output_type
-	14, // [14:17] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	18, // 11: holdfast.v1.MemberDetails.tenant_warnings:type_name -> holdfast.v1.TenantWarning
+	13, // 12: holdfast.v1.MemberDetails.reasons:type_name -> holdfast.v1.MemberDetails.ReasonsEntry
+	14, // 13: holdfast.v1.MemberHistory.met:type_name -> holdfast.v1.MemberHistory.MetEntry
+	12, // 14: holdfast.v1.ArchiveKeysResponse.lines:type_name -> holdfast.v1.LineKeys
+	0,  // 15: holdfast.v1.Overview.Get:input_type -> holdfast.v1.OverviewRequest
+	1,  // 16: holdfast.v1.Overview.GetWithoutQuorum:input_type -> holdfast.v1.OverviewPasswordRequest
+	10, // 17: holdfast.v1.Overview.ArchiveKeys:input_type -> holdfast.v1.ArchiveKeysRequest
+	2,  // 18: holdfast.v1.Overview.Get:output_type -> holdfast.v1.OverviewResponse
+	2,  // 19: holdfast.v1.Overview.GetWithoutQuorum:output_type -> holdfast.v1.OverviewResponse
+	11, // 20: holdfast.v1.Overview.ArchiveKeys:output_type -> holdfast.v1.ArchiveKeysResponse
+	18, // [18:21] is the sub-list for method output_type
+	15, // [15:18] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_internal_holdfastpb_overview_proto_init() }
@@ -1320,7 +1345,7 @@ func file_internal_holdfastpb_overview_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_internal_holdfastpb_overview_proto_rawDesc), len(file_internal_holdfastpb_overview_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   14,
+			NumMessages:   15,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
