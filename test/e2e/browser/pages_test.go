@@ -205,3 +205,22 @@ func TestBackupBesideArchive(t *testing.T) {
 	w.until(`/Ran\s[^]* ago\)\s+Up to revision\s+2\s[^]*Changes since\s+1 revision/.test(document.querySelector('[aria-label=Backups]').innerText)`)
 	w.sees("Current as of")
 }
+
+// A plain key in a lock's way is named, and the contender behind it counts as a waiter.
+func TestBlockedLock(t *testing.T) {
+	at, c := start(t)
+	put(t, c, "/deploy/<b>config", "")
+	lease, err := c.Grant(servertest.Within(t), 600)
+	if err != nil {
+		t.Fatal(err)
+	}
+	key := fmt.Sprintf("/deploy/%x", lease.ID)
+	if _, err := c.Put(servertest.Within(t), key, "", clientv3.WithLease(lease.ID)); err != nil {
+		t.Fatal(err)
+	}
+	w := open(t)
+	w.visit(at + "#/leases")
+	w.sees("Nobody. All wait until this older key is deleted:")
+	w.sees("/deploy/<b>config")
+	w.sees("Waiters, in order")
+}

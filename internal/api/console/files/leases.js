@@ -96,6 +96,26 @@ const revoke = (lease, done) => ask('Revoke lease ' + leaseID(lease.id) + '?', {
   label: 'Revoke', danger: true, go: () => api.call('lease/revoke', { ID: lease.id }), done,
 })
 
+/** @typedef {{key: string, value?: string, lease?: string, seconds?: string, created: string}} Contender */
+/**
+ * @typedef {object} Queue
+ * @property {string} [name] in base64
+ * @property {string} all the number of contenders
+ * @property {Contender[]} contenders the oldest first
+ * @property {Contender} [blocker] an older key that is no contender
+ * @property {boolean} [holder_unknown]
+ */
+
+/**
+ * holderNote says why the first key of a queue is not its holder, or may not be.
+ * @param {Queue} queue
+ */
+function holderNote(queue) {
+  if (queue.blocker) return el('div', { class: 'bad' }, 'Nobody. All wait until this older key is deleted:')
+  if (queue.holder_unknown) return el('div', {}, 'Unknown: you may not read all of its keys. The oldest that you see:')
+  return null
+}
+
 /** locks lists locks and elections. Both are keys under a name: the oldest holds it, and the others wait in order. */
 function locks() {
   const field = textField({ type: 'search', placeholder: 'all names', oninput: () => look() })
@@ -104,20 +124,31 @@ function locks() {
   const columns = [['Name', 'main'], ['Holder', 'rest'], ['Expires in', 'number'], ['Since revision', 'number'], ['Waiting', 'number']]
   const opened = new Set() // the names whose waiters are shown
   let asked = 0
-  /** @param {{key: string, value?: string}} c */
+  /** @param {Contender} c */
   const contender = c => [link(c.key), ' ', el('span', { class: 'dim' }, shown(utf8(atob(c.value ?? ''), true) ?? ''))]
+  /** @param {Queue} queue */
+  function queueRow(queue) {
+    const { name: bytes = '', blocker, contenders } = queue
+    const [first, ...waiters] = blocker ? [blocker, ...contenders] : contenders
+    const waiting = Number(queue.all) - (blocker ? 0 : 1)
+    const list = el('details',
+      { open: opened.has(bytes), ontoggle: event => event.target.open ? opened.add(bytes) : opened.delete(bytes) },
+      el('summary', {}, waiters.length < waiting ? 'The first ' + waiters.length + ' waiters' : 'Waiters, in order'),
+      el('ol', { class: 'queue' }, waiters.map(c => el('li', {}, contender(c)))))
+    return row(columns, [
+      name(atob(bytes)),
+      [holderNote(queue), contender(first), waiters.length ? list : null],
+      first.lease ? lasting(Number(first.seconds ?? 0)) : 'never', count(first.created), count(waiting)])
+  }
   async function look() {
     const mine = ++asked
     try {
       const { queues = [], more } = await api.call('browse/queues', { prefix: btoa(bytesOf(field.value)), limit: queuesShown })
       if (mine !== asked) return
       if (more) filter.hidden = false
-      renew(place, queues.length ? table(columns, queues.map(({ name: bytes = '', all, contenders: [holder, ...waiters] }) => row(columns, [
-        name(atob(bytes)),
-        [contender(holder), waiters.length ? el('details', { open: opened.has(bytes), ontoggle: event => event.target.open ? opened.add(bytes) : opened.delete(bytes) },
-          el('summary', {}, waiters.length < all - 1 ? 'The first ' + waiters.length + ' waiters' : 'Waiters, in order'), el('ol', { class: 'queue' }, waiters.map(c => el('li', {}, contender(c))))) : null],
-        lasting(holder.seconds ?? 0), count(holder.created), count(all - 1)]))) : el('p', { class: 'dim' }, field.value ? 'No name begins with this.' : 'No lock or election is held.'),
-      more ? el('p', { class: 'dim' }, 'There are more. Type the beginning of a name to find one.') : null)
+      const none = el('p', { class: 'dim' }, field.value ? 'No name begins with this.' : 'No lock or election is held.')
+      renew(place, queues.length ? table(columns, queues.map(queueRow)) : none,
+        more ? el('p', { class: 'dim' }, 'There are more. Type the beginning of a name to find one.') : null)
     } catch (error) {
       if (mine === asked) fill(place, problem(error))
     }

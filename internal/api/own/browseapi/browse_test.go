@@ -219,6 +219,38 @@ func TestQueues(t *testing.T) {
 	}
 }
 
+// The oldest key below a lock's name blocks it, whatever that key is. A user who may not read it learns nothing of it.
+func TestQueueNamesBlocker(t *testing.T) {
+	w := newWorld(t, permission(authpb.Permission_READ, "jobs/f", "jobs/g"))
+	_, err := pb.NewLeaseClient(w.conn).LeaseGrant(w.as("root"), &pb.LeaseGrantRequest{ID: 0xff, TTL: 100})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, put := range []*pb.PutRequest{
+		{Key: []byte("jobs")}, {Key: []byte("jobs/oldest")}, {Key: []byte("jobs/a")}, {Key: []byte("jobs/z")},
+		{Key: []byte("jobs/ff"), Lease: 0xff},
+		{Key: []byte("outer/inner/ff"), Lease: 0xff}, {Key: []byte("outer/ff"), Lease: 0xff},
+		{Key: []byte("outer/inner/later")},
+	} {
+		if _, err := w.kv.Put(w.as("root"), put); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for user, want := range map[string]string{
+		"root":  `jobs "jobs/oldest" false; outer "outer/inner/ff" false; outer/inner "" false; `,
+		"alice": `jobs "" true; `,
+	} {
+		r, err := holdfastpb.NewBrowseClient(w.conn).Queues(w.as(user), &holdfastpb.QueuesRequest{})
+		got := ""
+		for _, q := range r.GetQueues() {
+			got += fmt.Sprintf("%s %q %v; ", q.Name, q.Blocker.GetKey(), q.HolderUnknown)
+		}
+		if err != nil || got != want {
+			t.Errorf("%s sees %s (%v), want %s", user, got, err, want)
+		}
+	}
+}
+
 // Pages of locks with long names are short, and together have every lock once.
 func TestQueuesWithLongNames(t *testing.T) {
 	w := newWorld(t)

@@ -13,6 +13,7 @@ import (
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/lease"
+	"holdfast/internal/state/mvcc"
 )
 
 // Limits for a response of Browse.Queues.
@@ -55,7 +56,7 @@ func (b *Service) Queues(ctx context.Context, r *holdfastpb.QueuesRequest) (*hol
 			if err != nil {
 				return err
 			}
-			size += len(name) * len(queue.Contenders)
+			size += len(name)*len(queue.Contenders) + len(queue.Blocker.GetKey())
 			if len(queue.Contenders) > 0 {
 				response.Queues = append(response.Queues, queue)
 			}
@@ -105,7 +106,7 @@ func (p *queuePage) trim() []string {
 	return names[:kept]
 }
 
-// queue returns the lock or election name with the first contenders among leases, oldest first. The first is the owner.
+// queue returns the lock or election name with the first contenders among leases, oldest first.
 func (b *browseCall) queue(name string, leases []ident.LeaseID) (*holdfastpb.Queue, error) {
 	queue := &holdfastpb.Queue{Name: []byte(name)}
 	for _, id := range leases {
@@ -114,15 +115,8 @@ func (b *browseCall) queue(name string, leases []ident.LeaseID) (*holdfastpb.Que
 		if err != nil {
 			return nil, err
 		}
-		l, _ := b.host.Node.Leases().Get(id) // one that has ended since the view has no time left
-		if b.who.Users.AllowLease(b.who.ID.Name, l.Owner) != nil {
-			l = lease.Lease{} // the key shows the id, but the time is for the owner
-		}
 		if walk.Seek(key) {
-			row := walk.Row()
-			queue.Contenders = append(queue.Contenders, &holdfastpb.Contender{
-				Lease: int64(id), Seconds: b.host.SecondsLeft(l),
-				Created: int64(row.Create), Value: bytes.Clone(row.Value()[:min(len(row.Value()), contenderValue)])})
+			queue.Contenders = append(queue.Contenders, b.contender(walk.Row()))
 		}
 		err = cmp.Or(walk.Err(), walk.Close())
 		if err != nil {
@@ -135,5 +129,41 @@ func (b *browseCall) queue(name string, leases []ident.LeaseID) (*holdfastpb.Que
 	for _, c := range queue.Contenders {
 		c.Key = locks.ContenderKey(name+"/", c.Lease)
 	}
-	return queue, nil
+	if len(queue.Contenders) == 0 {
+		return queue, nil
+	}
+	return queue, b.findBlocker(queue)
+}
+
+// findBlocker applies the rule of package locks to a queue: a contender wins only if no key below the name is older.
+// That may be any key, such as a plain one or that of a lock with a longer name.
+func (b *browseCall) findBlocker(queue *holdfastpb.Queue) error {
+	keys := command.PrefixInterval(slices.Concat(queue.Name, []byte("/")))
+	if !b.Readable.Cover(keys) {
+		queue.HolderUnknown = true // any other answer would tell whether a hidden key exists
+		return nil
+	}
+	walk, err := b.View.Walk(b.ctx, keys, 0)
+	if err != nil {
+		return err
+	}
+	oldest := queue.Contenders[0].Created
+	for found := walk.Seek(keys.Start); found; found = walk.Next() {
+		if row := walk.Row(); int64(row.Create) < oldest {
+			oldest, queue.Blocker = int64(row.Create), b.contender(row)
+			queue.Blocker.Key = bytes.Clone(row.Key())
+		}
+	}
+	return cmp.Or(walk.Err(), walk.Close())
+}
+
+// contender describes a row, without its key.
+func (b *browseCall) contender(row mvcc.Row) *holdfastpb.Contender {
+	l, _ := b.host.Node.Leases().Get(row.Lease) // one that has ended since the view has no time left
+	if b.who.Users.AllowLease(b.who.ID.Name, l.Owner) != nil {
+		l = lease.Lease{} // the key shows the id, but the time is for the owner
+	}
+	value := row.Value()
+	return &holdfastpb.Contender{Lease: int64(row.Lease), Seconds: b.host.SecondsLeft(l), Created: int64(row.Create),
+		Value: bytes.Clone(value[:min(len(value), contenderValue)])}
 }
