@@ -97,6 +97,7 @@ func (o *eventsOptions) run(cmd *cobra.Command, f *connect.Program) error {
 		return cmdline.BadArguments("--write-out is %q, but events supports simple and json", form)
 	}
 	printer := &EventPrinter{Command: cmd, JSON: form == "json", Dates: true}
+	q.WithoutMerged = !printer.JSON && !o.follow // the limit counts what is printed
 	if to != nil {
 		err := to.WithExtension(cmd, func(ctx context.Context, client *clientv3.Client) error {
 			return o.show(ctx, clusterEvents(client, to), q, printer)

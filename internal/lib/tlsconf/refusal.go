@@ -76,8 +76,9 @@ func (m *material) whyInvalid(failure *tls.CertificateVerificationError) (reason
 	return "the certificate has expired", nameIn(leaf)
 }
 
+// nameIn returns the owner of a certificate. One that was issued with --no-user has no common name.
 func nameIn(c *x509.Certificate) string {
-	return cmp.Or(c.Subject.CommonName, strings.Join(c.DNSNames, ","))
+	return cmp.Or(c.Subject.CommonName, strings.Join(c.DNSNames, ","), issuedTo(c))
 }
 
 // Revocations are the certificates that were revoked at one moment.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"testing"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -45,5 +46,22 @@ func TestRefusalNamesOnlyTrustedCertificates(t *testing.T) {
 	}
 	if got := fmt.Sprint(b.Revocations().Since(before)); got != "[1 more certificate]" {
 		t.Error(got)
+	}
+}
+
+// A certificate from the secret is named, also if it has no user.
+func TestRefusalNamesCertificatesOfSecret(t *testing.T) {
+	s := NewSecrets()
+	b, _ := inRole(t, AsClientPort, s.Text())
+	for _, user := range []bool{true, false} {
+		expired := s.client(s.newest(), "shop", user, fromNow(-time.Hour))
+		client, _ := issued(t, s, "unused", Year)
+		client.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
+			return &expired, nil
+		}
+		_, err, _ := handshake(t, b.ServerConfig(), client)
+		if reason, name := b.Refusal(err); reason != "the certificate has expired" || name != "shop" {
+			t.Errorf("with user=%v, %v is %q of %q", user, err, reason, name)
+		}
 	}
 }

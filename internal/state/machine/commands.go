@@ -49,7 +49,8 @@ func (p *Pending) execute(c *command.Command) error {
 	p.digest.end()
 	if deleted := w.Deleted(); changed && deleted.Keys > 0 && c.Kind != command.KindLeaseExpire {
 		revoked := c.Kind == command.KindLeaseRevoke
-		p.deletions = append(p.deletions, Deletion{deleted, w.Revision(), p.entry.Wall, revoked})
+		keysLeft, _ := w.Live()
+		p.deletions = append(p.deletions, Deletion{deleted, w.Revision(), p.entry.Wall, revoked, keysLeft})
 	}
 	if events := w.Changes().Events; c.Kind == command.KindLeaseExpire && len(events) > eventsBefore {
 		p.expiredKeys = append(p.expiredKeys, events[eventsBefore].Row.Key(), events[len(events)-1].Row.Key())

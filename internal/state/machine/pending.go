@@ -351,6 +351,7 @@ type Deletion struct {
 	Revision ident.Revision
 	Wall     int64 // as in RevisionTime
 	Revoked  bool  // it has revoked their lease
+	KeysLeft int64 // in the whole store
 }
 
 // Deletions returns those of the batch, in order. The next Begin reuses the slice.

@@ -12,9 +12,8 @@ import { shown } from './text.js'
  * @returns {Promise<{events: Event[], gaps: Gap[], more: boolean}>}
  */
 export async function readEvents(request) {
-  const story = api.session.root ? await api.call('browse/events', request) : {}
-  const events = (story.events ?? []).filter((/** @type {{merged?: boolean}} */ e) => !e.merged)
-    .map((/** @type {Event} */ e) => ({ ...e, time: Number(e.time) }))
+  const story = api.session.root ? await api.call('browse/events', { ...request, without_merged: true }) : {}
+  const events = (story.events ?? []).map((/** @type {Event} */ e) => ({ ...e, time: Number(e.time) }))
   return { events, gaps: story.gaps ?? [], more: Boolean(story.more) }
 }
 

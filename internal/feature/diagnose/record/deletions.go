@@ -87,13 +87,13 @@ const maxParts = 4
 
 // describeParts names the groups that would each be a burst alone, if there are a few. Kubernetes keeps all keys in one
 // tree, so an accident there may share its burst with a routine job.
-func (d deletions) describeParts() string {
+func (d deletions) describeParts(least float64) string {
 	var parts []string
 	inOrder := func(a, b *deletionSum) int {
 		return cmp.Or(cmp.Compare(a.first, b.first), bytes.Compare(a.prefix, b.prefix))
 	}
 	for _, g := range slices.SortedFunc(maps.Values(d), inOrder) {
-		if prefix := string(wholeSegments(g.prefix)); prefix != "" && float64(g.keys) >= deletionRule.least {
+		if prefix := string(wholeSegments(g.prefix)); prefix != "" && float64(g.keys) >= least {
 			parts = append(parts,
 				fmt.Sprintf("%d under %s from revision %d", g.keys, cleanText(prefix, maxNameBytes), g.first))
 		}
@@ -115,6 +115,7 @@ func (s *Sampler) AddDeletion(d machine.Deletion) {
 		s.mu.deletions = deletions{}
 	}
 	s.mu.deletions.add(group, sum)
+	s.mu.keys.extend(decline{most: d.KeysLeft + d.Keys, left: d.KeysLeft})
 }
 
 // deletionBursts has a burst for each tree, so that two programs which delete at the same time get an event each.
@@ -124,7 +125,7 @@ type deletionBursts struct {
 }
 
 // inspect records the bursts of a period.
-func (b *deletionBursts) inspect(to *Record, p *holdfastpb.Period, deleted deletions, clients []*row) {
+func (b *deletionBursts) inspect(to *Record, rule burstRule, p *holdfastpb.Period, deleted deletions, clients []*row) {
 	for group := range deleted {
 		if tree := treeOf(group); tree != "" && b.trees[tree] == nil && len(b.trees) < 4*maxDeletionSums {
 			b.trees[tree] = &deletionBurst{burst: burst{periods: b.rest.periods}}
@@ -136,7 +137,7 @@ func (b *deletionBursts) inspect(to *Record, p *holdfastpb.Period, deleted delet
 		own, ownClients := maps.Clone(deleted), slices.Clone(clients)
 		maps.DeleteFunc(own, func(group string, _ *deletionSum) bool { return treeOf(group) != tree })
 		ownClients = slices.DeleteFunc(ownClients, func(r *row) bool { return !inTree(r) })
-		e := burst.inspect(to.name, p, own, ownClients)
+		e := burst.inspect(to.name, rule, p, own, ownClients)
 		if e != nil {
 			e.Subject += " " + tree
 			to.update(e)
@@ -149,7 +150,7 @@ func (b *deletionBursts) inspect(to *Record, p *holdfastpb.Period, deleted delet
 			delete(b.trees, tree)
 		}
 	}
-	if e := b.rest.inspect(to.name, p, deleted, clients); e != nil {
+	if e := b.rest.inspect(to.name, rule, p, deleted, clients); e != nil {
 		to.update(e)
 	}
 }
@@ -162,7 +163,9 @@ type deletionBurst struct {
 }
 
 // inspect returns the current version of the episode, or nil.
-func (b *deletionBurst) inspect(member string, p *holdfastpb.Period, deleted deletions, clients []*row) *recorded {
+func (b *deletionBurst) inspect(
+	member string, rule burstRule, p *holdfastpb.Period, deleted deletions, clients []*row,
+) *recorded {
 	now, _ := deleted.sums()
 	if b.periods == 0 && now.from > p.Start+2*time.Second.Milliseconds() {
 		b.periods++ // the member has seen a time without deletions
@@ -170,7 +173,7 @@ func (b *deletionBurst) inspect(member string, p *holdfastpb.Period, deleted del
 	if b.run == nil {
 		b.sums, b.start = deletions{}, 0
 	}
-	r := b.observe(deletionRule, p, float64(now.keys), clients)
+	r := b.observe(rule, p, float64(now.keys), clients)
 	if open := cmp.Or(r, b.run); open != nil && open.until == p.Point.Time {
 		for group, sum := range deleted {
 			b.sums.add(group, *sum)
@@ -186,7 +189,7 @@ func (b *deletionBurst) inspect(member string, p *holdfastpb.Period, deleted del
 		revisions = fmt.Sprint("revisions ", main.first, " to ", main.last)
 	}
 	e := r.episode(event.Deletions, "deletions", "%d keys were deleted within %s at %s%s",
-		all.keys, lengthOf(main.from, main.until), revisions, b.sums.describeParts())
+		all.keys, lengthOf(main.from, main.until), revisions, b.sums.describeParts(r.least))
 	prefix := string(wholeSegments(main.prefix))
 	e.Time, e.Until, e.Topic, e.Advice = b.start, main.until, prefix, undeleteAdvice(prefix, main)
 	if own := int64(byDeleted.total(r.rows)); own > all.keys/2 {

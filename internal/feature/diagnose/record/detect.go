@@ -29,8 +29,8 @@ var (
 	expiryRule   = burstRule{least: 100, by: []measure{byCalls}, addsUp: true}
 	refusalRule  = burstRule{least: 10, by: []measure{byRefused}, addsUp: true}
 	failureRule  = burstRule{least: 20, by: []measure{byErrors}, addsUp: true}
-	loadRule     = burstRule{least: 10_000, by: []measure{byCalls, byBytes}} // calls, or units of bytesPerCall
-	latencyRule  = burstRule{least: 0.5}                                     // seconds
+	loadRule     = burstRule{least: 1000, by: []measure{byCalls, byBytes}} // calls, or units of bytesPerCall
+	latencyRule  = burstRule{least: 0.5}                                   // seconds
 )
 
 // bytesPerCall are as much load as a call.
@@ -59,7 +59,7 @@ func (r *rise) observe(level, least int64) (from rise, risen bool) {
 }
 
 // inspect reports what stands out in a period of a member.
-func (d *detector) inspect(to *Record, p *holdfastpb.Period, failed failures, deleted deletions) {
+func (d *detector) inspect(to *Record, p *holdfastpb.Period, counts exactCounts) {
 	member, sink := to.name, event.Sink(to.Report)
 	var clients, expiries []*row
 	for _, r := range p.Clients {
@@ -69,8 +69,9 @@ func (d *detector) inspect(to *Record, p *holdfastpb.Period, failed failures, de
 			clients = append(clients, r)
 		}
 	}
-	d.deleted.inspect(to, p, deleted, clients)
-	if r := d.expired.observe(expiryRule, p, float64(byCalls.total(expiries)), expiries); r != nil {
+	d.deleted.inspect(to, deletionRule.during(counts.keys), p, counts.deletions, clients)
+	expired := float64(byCalls.total(expiries))
+	if r := d.expired.observe(expiryRule.during(counts.leases), p, expired, expiries); r != nil {
 		keys := ""
 		if most := heaviest(r.rows, byCalls); len(most.Key) > 0 {
 			keys = ", with keys such as " + DescribeKeys(most)
@@ -82,7 +83,7 @@ func (d *detector) inspect(to *Record, p *holdfastpb.Period, failed failures, de
 			"%s refused %.0f calls within %s at a limit of space, memory, size or rate%s",
 			member, r.total, r.length(), blame(r.rows, byRefused)))
 	}
-	d.inspectFailures(to, p, failed)
+	d.inspectFailures(to, p, counts.failures)
 	d.inspectLoad(to, p, clients)
 	latency := max(p.Point.ReadP99, p.Point.WriteP99, p.Point.SyncP99, p.Point.PeerP99)
 	if r := d.latency.observe(latencyRule, p, latency, nil); r != nil {

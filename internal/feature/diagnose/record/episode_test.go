@@ -21,7 +21,7 @@ import (
 
 func deleteNow(r *Record, revision int, prefix string, keys int64) {
 	r.Calls.AddDeletion(machine.Deletion{Deleted: mvcc.Deleted{Keys: keys, Prefix: []byte(prefix)},
-		Revision: ident.Revision(revision), Wall: time.Now().UnixNano()})
+		Revision: ident.Revision(revision), Wall: time.Now().UnixNano(), KeysLeft: 1e6})
 }
 
 func storyOf(t *testing.T, records ...*Record) []*recorded {
@@ -156,6 +156,27 @@ func TestGoldenEpisodes(t *testing.T) {
 		mustTell(t, Open("m1", vfs.Default, path), "The archive fails; that ended after 30 s\n"+
 			"1200 keys were deleted within 10 s at revisions 5 to 6, mostly Txn of /a/b by user u through m1; "+
 			"it was not over at 2000-01-01T00:00:20Z; to bring them back: holdfast undelete --at=4 --prefix /a/\n")
+	})
+}
+
+// The crashes in a restart loop's event stay readable.
+func TestGoldenRestartLoop(t *testing.T) {
+	const path, runs = "testdata/v1-restarts", keptRuns + 3
+	virtualtime.Test(t, func(t *testing.T) {
+		if *rewrite {
+			_ = os.RemoveAll(path)
+		}
+		for range runs {
+			if *rewrite {
+				startAt(vfs.Default, path, MaxBytes).Close(errors.New("no good"))
+			}
+			time.Sleep(time.Second)
+		}
+		r := Open("m1", vfs.Default, path)
+		mustTell(t, r, "2 further starts")
+		if got := recentCrashes(r.storedCrashes(*r.folder())); len(got) != runs {
+			t.Errorf("the crashes are %v, want %d", got, runs)
+		}
 	})
 }
 

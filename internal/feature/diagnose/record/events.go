@@ -31,6 +31,9 @@ func cleanText(text string, limit int) string {
 	return strings.ToValidUTF8(text[:limit], "") + "..."
 }
 
+// CleanSentence returns text as the record would store it: valid UTF-8 without control characters, of a limited length.
+func CleanSentence(text string) string { return cleanText(text, maxTextBytes) }
+
 // Report records an event. It is an event.Sink.
 func (r *Record) Report(e event.Event) {
 	stored := &holdfastpb.RecordedEvent{Time: time.Now().UnixMilli(), Kind: string(e.Kind), Member: r.name,

@@ -81,6 +81,9 @@ func (d *detector) inspectFailures(to *Record, p *holdfastpb.Period, failed fail
 		if f.Denied {
 			rule.pause = lockOutPause
 		}
+		if f.Connection && f.User != "" {
+			rule.least = 1 // the refusal of a trusted certificate is no typing error, and no attempt will succeed
+		}
 		r := b.observe(rule, p, float64(now.count), now.rows)
 		if f.Denied && b.run == nil {
 			delete(d.failed, f) // it has no average to keep, and users come and go

@@ -22,14 +22,14 @@ const (
 
 // AddPeriod records a period that has just ended, with the calls in r.Calls. It takes ownership of p.
 func (r *Record) AddPeriod(p *holdfastpb.Period) {
-	failed, deleted := r.Calls.moveTo(p)
+	counts := r.Calls.moveTo(p)
 	for _, call := range p.Slowest {
 		call.User, call.Client = cleanText(call.User, maxNameBytes), cleanText(call.Client, maxNameBytes)
 		call.Request = cleanText(call.Request, maxRequestBytes)
 	}
 	r.periods.Lock()
 	defer r.periods.Unlock()
-	r.periods.detector.inspect(r, p, failed, deleted)
+	r.periods.detector.inspect(r, p, counts)
 	shrink(p, r.periodBytes())
 	r.add(r.recent, p.Point.Time, p)
 	if m := r.periods.minute; m != nil && roundUp(m.Point.Time, minuteMillis) != roundUp(p.Point.Time, minuteMillis) {

@@ -41,6 +41,7 @@ type Record struct {
 		closed      bool
 		allowances  map[event.Kind]*allowance
 		lastBackups []*holdfastpb.RecordedEvent // the oldest first
+		crashes     []int64                     // the times of those before this start; see recentCrashes
 		episodes    map[episodeKey]*openEpisode
 		unhealthy   bool // see noteDisturbance
 		disturbed   time.Time
@@ -197,8 +198,12 @@ func (r *Record) flush(in folder, s *series, limit int64) error {
 	return nil
 }
 
-// ReportMetrics reports whether the record works.
+// ReportMetrics reports whether the record works, and the recent crashes.
 func (r *Record) ReportMetrics(to metric.Report) {
 	to.Gauge("holdfast_record_failing", "Whether this member cannot write its record of events and load: 1 or 0.",
 		metric.Bool(r.failing.Load()))
+	to.Gauge("holdfast_recent_crashes", "The number of this member's recent crashes, kills and stops after an error.",
+		float64(r.countCrashes()))
+	to.Gauge("holdfast_recent_crashes_window_seconds", "The period in which these crashes were counted.",
+		crashWindow.Seconds())
 }

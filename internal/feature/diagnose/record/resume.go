@@ -15,8 +15,17 @@ func (r *Record) resume(in folder) {
 	r.mu.lastBackups = append(earlier, r.mu.lastBackups...)
 	r.mu.Unlock()
 
-	lastPeriod := r.completeLastMinute(in)
+	crash := r.findCrash(in, r.completeLastMinute(in))
+	crashes := r.storedCrashes(in)
+	if crash != nil {
+		crashes = append(crashes, crash.Time)
+	}
+	r.mu.Lock()
+	r.mu.crashes = crashes
+	r.mu.Unlock()
+
 	if loop, path := r.foldLastRun(in); loop != nil {
+		loop.CrashTimes = recentCrashes(crashes)
 		// The old file goes only after the count is in the new one. A reader that sees both takes the later count.
 		limit := r.events.limit(r.config.Load().MaxBytes)
 		if !r.abandoned.Load() && r.events.write(in, limit, encode(loop.Until, loop)) == nil {
@@ -24,20 +33,26 @@ func (r *Record) resume(in folder) {
 			return
 		}
 	}
-	frames, intact := r.events.newest(in, 1)
-	for _, last := range decodeEvents(frames) {
-		if endsRun(event.Kind(last.Kind)) {
-			return
-		}
-		// The time is the last one at which the member is known to have run. Story corrects it.
-		crash := &holdfastpb.RecordedEvent{Time: max(frames[0].time(), lastPeriod), Kind: string(event.Crashed),
-			Member: r.name,
-			Text:   r.name + " crashed, was killed or lost power"}
-		if !intact {
-			crash.Text = r.name + " may have crashed: its record is damaged and shows no stop"
-		}
+	if crash != nil {
 		r.events.addFirst(encode(crash.Time, crash))
 	}
+}
+
+// findCrash returns the event for a last run that has recorded no end, or nil. lastPeriod is the end of that run's last
+// period.
+func (r *Record) findCrash(in folder, lastPeriod int64) *recorded {
+	frames, intact := r.events.newest(in, 1)
+	last := decodeEvents(frames)
+	if len(last) == 0 || endsRun(event.Kind(last[0].Kind)) {
+		return nil
+	}
+	// The time is the last one at which the member is known to have run. Story corrects it.
+	crash := &recorded{Time: max(frames[0].time(), lastPeriod), Kind: string(event.Crashed), Member: r.name,
+		Text: r.name + " crashed, was killed or lost power"}
+	if !intact {
+		crash.Text = r.name + " may have crashed: its record is damaged and shows no stop"
+	}
+	return crash
 }
 
 // endsRun reports whether an event is the last one before the member starts again.

@@ -18,11 +18,17 @@ type Sampler struct {
 	shift atomic.Int64 // the threshold is 1<<shift
 	mu    struct {
 		sync.Mutex
-		rows      []*holdfastpb.ClientLoad
-		kept      int // since the last Tick or the last raise of the threshold
-		deletions deletions
-		failures  failures
+		rows []*holdfastpb.ClientLoad
+		kept int // since the last Tick or the last raise of the threshold
+		exactCounts
 	}
+}
+
+// exactCounts are the figures of a period that are not sampled.
+type exactCounts struct {
+	deletions    deletions
+	failures     failures
+	keys, leases decline
 }
 
 const (
@@ -86,9 +92,12 @@ func (s *Sampler) Tick() {
 const leaseExpiry = "LeaseExpiry"
 
 // AddExpiries counts the leases that have expired in a batch of entries. Only the leader calls it, so that the
-// cluster counts each lease once.
-func (s *Sampler) AddExpiries(p *machine.Pending) {
+// cluster counts each lease once. left is the number of leases after the batch.
+func (s *Sampler) AddExpiries(p *machine.Pending, left int64) {
 	leases := int64(p.LeaseCounts().Expired)
+	s.mu.Lock()
+	s.mu.leases.extend(decline{most: left + leases, left: left})
+	s.mu.Unlock()
 	weight := s.Weight(leases << 10) // rare and important, so they are nearly always counted exactly
 	if weight == 0 {
 		return
@@ -106,11 +115,11 @@ func (s *Sampler) AddExpiries(p *machine.Pending) {
 }
 
 // moveTo ends the period, adds its calls to p, and returns its exact counts.
-func (s *Sampler) moveTo(p *holdfastpb.Period) (failures, deletions) {
+func (s *Sampler) moveTo(p *holdfastpb.Period) exactCounts {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	p.Clients = append(p.Clients, s.mu.rows...)
-	failed, deleted := s.mu.failures, s.mu.deletions
-	s.mu.rows, s.mu.failures, s.mu.deletions = nil, nil, nil
-	return failed, deleted
+	counts := s.mu.exactCounts
+	s.mu.rows, s.mu.exactCounts = nil, exactCounts{}
+	return counts
 }

@@ -62,6 +62,9 @@ func Story(q *holdfastpb.EventsRequest, parts []*holdfastpb.EventsResponse) *hol
 	})
 	mergeEnds(events)
 	for _, e := range foldCompactions(events) {
+		if e.Merged && q.WithoutMerged {
+			continue
+		}
 		if completeText(e); e.Incident || !q.Incidents {
 			story.Events = append(story.Events, e)
 		}

@@ -74,12 +74,13 @@ func TestIncidentIsOneLine(t *testing.T) {
 			}
 		}
 		var lines strings.Builder
-		for _, e := range Story(&holdfastpb.EventsRequest{}, parts).Events {
-			if !e.Merged {
-				fmt.Fprintln(&lines, e.Time/1000, e.Text)
-			}
+		// Merged events must not use up the limit.
+		q := &holdfastpb.EventsRequest{WithoutMerged: true, Limit: int64(strings.Count(scene.want, "\n"))}
+		story := Story(q, parts)
+		for _, e := range story.Events {
+			fmt.Fprintln(&lines, e.Time/1000, e.Text)
 		}
-		if lines.String() != scene.want {
+		if lines.String() != scene.want || story.More {
 			t.Errorf("%s:\n%swant:\n%s", name, &lines, scene.want)
 		}
 	}
