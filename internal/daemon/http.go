@@ -81,3 +81,10 @@ func (m *Member) describeConsole() []string {
 	}
 	return nil
 }
+
+// servesManual reports whether a browser without a certificate gets the manual at the client URLs.
+func (m *Member) servesManual() bool {
+	c := &m.config
+	elsewhere := len(c.ListenConsoleURLs) > 0 || len(c.ListenClientHTTPURLs) > 0
+	return c.BrowserConsole != "off" && !elsewhere && !c.ClientCertificates()
+}

@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -16,6 +17,7 @@ import (
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/cluster/transport"
 	"holdfast/internal/feature/diagnose/doctor"
+	"holdfast/internal/feature/diagnose/record"
 	"holdfast/internal/feature/recovery/backupsource"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/ident"
@@ -79,17 +81,17 @@ func (m *Member) madeAt(revision ident.Revision) int64 {
 }
 
 // summary returns the overview with its verdict, for the console.
-func (m *Member) summary(ctx context.Context) (any, error) {
+func (m *Member) summary(ctx context.Context, root bool) (any, error) {
 	o, err := m.overview(ctx)
 	if err != nil {
 		return nil, err
 	}
 	flags := m.ClientFlags()
 	// A root without a password uses a certificate, and --user would ask for a password instead.
-	if root := m.node.Auth().Snapshot().User("root"); o.AuthEnabled && root != nil && !root.NoPassword {
+	if user := m.node.Auth().Snapshot().User("root"); o.AuthEnabled && user != nil && !user.NoPassword {
 		flags = append(flags, "--user=root")
 	}
-	return doctor.Summarize(o, flags), nil
+	return doctor.Summarize(overviewapi.CopyFor(o, root), flags), nil
 }
 
 // report returns this member's status for the overview of the cluster, as a
@@ -103,6 +105,7 @@ func (m *Member) report(ctx context.Context) ([]byte, error) {
 	configuration := m.node.Replica.Machine().ConfState()
 	d.Voters, d.OutgoingVoters = configuration.GetVoters(), configuration.GetVotersOutgoing()
 	d.Certificates = m.shownCertificates()
+	d.Reasons, d.ServesManual = m.reasons(), m.servesManual()
 	m.reportList(d)
 	m.services.Tenants.Report(d)
 	backups, _ := m.features.Record.Backups()
@@ -110,6 +113,20 @@ func (m *Member) report(ctx context.Context) ([]byte, error) {
 		d.BackupTimes = append(d.BackupTimes, at.Unix())
 	}
 	return m.services.Overview.Report(ctx, d)
+}
+
+// reasons returns MemberDetails.Reasons.
+func (m *Member) reasons() map[string]string {
+	reasons := m.features.Reasons()
+	reasons["tls-files-unusable"] = cmp.Or(m.certs.client.WhyUnusable(), m.certs.peer.WhyUnusable())
+	for id, text := range reasons {
+		if text == "" {
+			delete(reasons, id)
+		} else {
+			reasons[id] = record.CleanSentence(text) // it may quote a path, or another server's response
+		}
+	}
+	return reasons
 }
 
 // shownCertificates describes the certificates that the member shows to clients and to peers.

@@ -33,7 +33,7 @@ func (m *Member) ownFindings(status *pb.StatusResponse, metrics []*dto.MetricFam
 	for _, one := range m.node.Replica.Machine().Members() {
 		members = append(members, &pb.Member{ID: uint64(one.ID), Name: one.Name, PeerURLs: one.PeerURLs})
 	}
-	details := &holdfastpb.MemberDetails{Certificates: m.shownCertificates()}
+	details := &holdfastpb.MemberDetails{Certificates: m.shownCertificates(), Reasons: m.reasons()}
 	return doctor.OwnFindings(m.config.Name, members, status, details, metrics)
 }
 

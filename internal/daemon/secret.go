@@ -35,9 +35,8 @@ func (cs *certificates) reportMetrics(r metric.Report) {
 	}
 	r.Gauge("holdfast_peer_certificate_lacks_key_usage", "Whether other members will refuse new connections of this one for its certificate's key usage: 1 or 0.",
 		metric.Bool(cs.peer != nil && cs.peer.LacksKeyUsage()))
-	unusable := func(b *tlsconf.Builder) bool { return b != nil && b.Unusable() }
 	r.Gauge("holdfast_tls_files_unusable", "Whether a TLS file is missing or invalid, so that the member would not start again: 1 or 0.",
-		metric.Bool(unusable(cs.peer) || unusable(cs.client)))
+		metric.Bool(cs.peer.WhyUnusable() != "" || cs.client.WhyUnusable() != ""))
 	if cs.client != nil {
 		expiry("client", cs.client, cs.config.CertFile)
 		clients := cs.client.Clients()

@@ -71,3 +71,34 @@ func TestEventsIntegration(t *testing.T) {
 	s.Restart()
 	says("is incomplete", "events", at)
 }
+
+// "status" and the console tell only the role root why the archive and the audit file fail. The link of "status" works.
+func TestStatusGivesReasonsIntegration(t *testing.T) {
+	t.Parallel()
+	file := servertest.WriteFile(t, t.TempDir(), "no-folder", nil)
+	s := servertest.Start(t, "--bcrypt-cost=4", "--archive="+file+"/archive", "--audit-log="+file+"/audit")
+	withUsers(t, s.Endpoint())
+	status := func(user string, flags ...string) string {
+		args := []string{"status", "--endpoints=" + s.Endpoint(), "--user=" + user + ":" + user + "'s"}
+		return servertest.Run(t, "", append(args, flags...)...).Stdout
+	}
+	servertest.WaitFor(t, "both reasons", func() bool {
+		text := status("root", "-w", "json")
+		return strings.Contains(text, "would fail. The reason: ") && strings.Contains(text, "audit file. The reason: ")
+	})
+	const link = "/console/manual/finding/audit-fails"
+	for _, user := range []string{"root", "ann"} {
+		v := visit(t, s.Endpoint(), nil)
+		v.wants(200, user, "POST", "/console/session", `{"user":"`+user+`","password":"`+user+`'s"}`)
+		_, page := v.ask("POST", "/console/cluster", "{}")
+		screen := status(user)
+		for _, text := range []string{page, screen} {
+			if !strings.Contains(text, "its audit file") || strings.Contains(text, "no-folder") != (user == "root") {
+				t.Errorf("%s sees:\n%s", user, text)
+			}
+		}
+		if code, _ := v.ask("GET", link, ""); code >= 400 || !strings.Contains(screen, s.Endpoint()+link) {
+			t.Errorf("the link gets the status %d, and the screen is:\n%s", code, screen)
+		}
+	}
+}

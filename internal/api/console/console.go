@@ -62,7 +62,8 @@ type Config struct {
 	// Times says when revisions were made.
 	Times *revtime.Index
 	// Cluster returns the status and the problems of the members, to be encoded as JSON.
-	Cluster func(context.Context) (any, error)
+	// root says whether the user has that role.
+	Cluster func(ctx context.Context, root bool) (any, error)
 	// Launch returns the command that starts a member with this name and these peer URLs, which was
 	// added before, and whether it needs certificates.
 	Launch func(ctx context.Context, name string, peerURLs []string) (command string, files bool, err error)

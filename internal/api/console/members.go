@@ -18,7 +18,7 @@ func (c *Console) showCluster(_ http.ResponseWriter, r *http.Request, n *session
 		return nil, errBusy
 	}
 	defer n.releaseCallSlot()
-	return c.config.Cluster(r.Context())
+	return c.config.Cluster(r.Context(), c.sessionInfo(r, n).Root)
 }
 
 // httpErrorOf returns the HTTP error for an error of a call.

@@ -118,8 +118,26 @@ func (s *Set) openAuditor() {
 	})
 	metric.Collect(s.registerer, func(r metric.Report) {
 		r.Gauge("holdfast_audit_failing", "Whether this member cannot write its audit file: 1 or 0.",
-			metric.Bool(s.Audit.Failing()))
+			metric.Bool(s.Audit.Failure() != nil))
 	})
+}
+
+// Reasons returns why features fail, by the id of the doctor's finding. The text of a feature that works is empty or
+// missing. Call it after StartTasks.
+func (s *Set) Reasons() map[string]string {
+	reasons := map[string]string{}
+	if err := s.Audit.Failure(); err != nil {
+		reasons["audit-fails"] = err.Error()
+	}
+	if s.archiver != nil {
+		reasons["archive-fails"] = s.archiver.Report().Failure
+		reasons["archive-untrue"] = s.archiver.Metrics.RestoreTestFailure()
+	}
+	if s.Follower != nil {
+		reasons["follow-fails"] = s.Follower.Status().Error
+		reasons["follow-broken"] = s.core.Node().Following().Reason
+	}
+	return reasons
 }
 
 // Close closes the features, after their tasks have ended. It also works after a failed start. failure is nil after a

@@ -11,12 +11,16 @@ import (
 // CallCertFile, and "-ca" for the first authority that is needed. The caller must not change the result.
 func (b *Builder) Expiries() map[string]time.Time { return b.current().expiries }
 
-// Unusable reports whether a file is missing or invalid, so that the next start would fail.
-func (b *Builder) Unusable() bool {
+// WhyUnusable says which file is missing or invalid, so that the next start would fail. It is empty if none is. b may
+// be nil.
+func (b *Builder) WhyUnusable() string {
+	if b == nil {
+		return ""
+	}
 	b.current()
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.mu.lastError != ""
+	return b.mu.lastError
 }
 
 // LacksKeyUsage reports whether members with these settings refuse a certificate of this one, as a server or as a client.

@@ -65,13 +65,13 @@ func (o *Service) Get(ctx context.Context, r *holdfastpb.OverviewRequest) (*hold
 
 // overview returns the overview. The members are asked for their incidents at the same time as for their reports, so
 // that a silent one delays the response only once.
-func (o *Service) overview(ctx context.Context, withIncidents bool) (*holdfastpb.OverviewResponse, error) {
+func (o *Service) overview(ctx context.Context, root bool) (*holdfastpb.OverviewResponse, error) {
 	if o.options.Overview == nil {
 		return nil, rpcerror.Unimplemented("holdfast.v1.Overview", "Get")
 	}
 	var incidents *holdfastpb.EventsResponse
 	var asked sync.WaitGroup
-	if withIncidents {
+	if root {
 		asked.Go(func() {
 			since := time.Now().Add(-24 * time.Hour).UnixMilli()
 			q := &holdfastpb.EventsRequest{Since: since, Limit: record.MaxEvents, Incidents: true}
@@ -86,9 +86,21 @@ func (o *Service) overview(ctx context.Context, withIncidents bool) (*holdfastpb
 	if err != nil {
 		return nil, rpcerror.Status(err)
 	}
-	response = proto.CloneOf(response) // other callers share it
+	response = CopyFor(response, root)
 	response.Incidents = incidents
 	return response, nil
+}
+
+// CopyFor returns a caller's own copy of an overview that several callers share. Only the role root gets the reasons
+// of failures, because they may name files, buckets and users.
+func CopyFor(shared *holdfastpb.OverviewResponse, root bool) *holdfastpb.OverviewResponse {
+	own := proto.CloneOf(shared)
+	for _, report := range own.GetMembers() {
+		if report.Details != nil && !root {
+			report.Details.Reasons = nil
+		}
+	}
+	return own
 }
 
 // ArchiveKeys serves Overview.ArchiveKeys.
@@ -115,9 +127,12 @@ func (o *Service) GetWithoutQuorum(
 		return nil, err
 	}
 	response, err := o.overview(ctx, true)
-	if incidents := response.GetIncidents(); incidents != nil {
-		// The password may be out of date, so it opens nothing about clients and keys.
+	if err != nil {
+		return nil, err
+	}
+	// The password may be out of date, so it opens no reasons, and nothing about clients and keys.
+	if incidents := response.Incidents; incidents != nil {
 		incidents.Events = slices.DeleteFunc(incidents.Events, record.NamesClients)
 	}
-	return response, err
+	return CopyFor(response, false), nil
 }

@@ -277,8 +277,16 @@ func (a *Auditor) CheckWritable() error {
 	return nil
 }
 
-// Failing reports whether this member has an audit file that it cannot write.
-func (a *Auditor) Failing() bool { return a.writer != nil && a.writer.failure.Load() != nil }
+// Failure returns why this member cannot write its audit file. It is nil if the member can, or has no such file.
+func (a *Auditor) Failure() error {
+	if a.writer == nil {
+		return nil
+	}
+	if err := a.writer.failure.Load(); err != nil {
+		return *err
+	}
+	return nil
+}
 
 // ErrNoFile means that this member has no audit file.
 var ErrNoFile = errors.New("this member has no audit file: it runs without --audit-log")

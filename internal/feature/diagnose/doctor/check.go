@@ -43,6 +43,7 @@ func checkAll(f *facts) *findingList {
 	f.checkNewcomers(r)
 	for _, m := range members {
 		f.checkOwnState(r, m)
+		f.checkCrashes(r, m)
 	}
 	f.checkContent(r)
 	f.checkTokens(r, members)
@@ -171,7 +172,7 @@ func (f *facts) checkClocks(r *findingList, members []*endpointState) {
 			measured = true
 			offset := m.metrics.value("holdfast_peer_clock_offset_seconds", "To", peer)
 			apart := time.Duration(math.Abs(offset) * float64(time.Second))
-			one, other := fmt.Sprintf("member %016x", m.id), "member "+peer
+			one, other := "member "+f.nameByID(m.id), "member "+f.peerName(m, peer)
 			if apart > f.limits.ClockOffset && !reported[other+one] {
 				reported[one+other] = true
 				r.add("clocks-apart", "one", one, "other", other, "apart", formatDuration(apart))

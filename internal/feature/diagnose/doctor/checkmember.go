@@ -81,9 +81,6 @@ var otherCertificates = map[string]struct{ subject, advice string }{
 
 // checkOwnCertificates checks the certificates that a member has reported, and that no handshake has shown.
 func (f *facts) checkOwnCertificates(r *findingList, m *endpointState) {
-	if m.metrics.on("holdfast_tls_files_unusable") {
-		r.add("tls-files-unusable", "endpoint", m.endpoint)
-	}
 	if m.metrics.on("holdfast_peer_certificate_lacks_key_usage") {
 		r.add("peer-certificate-usage", "endpoint", m.endpoint)
 	}
@@ -169,7 +166,8 @@ func (f *facts) checkMember(r *findingList, m *endpointState) {
 				r.add("fenced")
 				continue
 			}
-			f.addDamaged(r, "alarm-corrupt", a.MemberID, "member", fmt.Sprintf("%x", a.MemberID), "endpoint", f.endpointOf(a.MemberID))
+			f.addDamaged(r, "alarm-corrupt", a.MemberID,
+				"member", f.nameByID(a.MemberID), "endpoint", f.endpointOf(a.MemberID))
 		}
 	}
 	if !leaderless && f.sourceLost() {
@@ -211,6 +209,7 @@ var failureGauges = map[string]string{
 	"holdfast_follow_failing":       "follow-fails",
 	"holdfast_archive_failing":      "archive-fails",
 	"holdfast_archive_trial_failed": "archive-untrue",
+	"holdfast_tls_files_unusable":   "tls-files-unusable",
 }
 
 // checkMetrics reports slow disks and peers, failing features, unsafe settings and backlogs from a member's metrics.
@@ -235,7 +234,7 @@ func (f *facts) checkMetrics(r *findingList, m *endpointState) {
 	f.checkArchive(r, m)
 	for gauge, id := range failureGauges {
 		if m.metrics.on(gauge) {
-			r.add(id, "endpoint", m.endpoint)
+			r.add(id, "endpoint", m.endpoint, reportedReason, m.details.GetReasons()[id])
 		}
 	}
 	observer := f.observes(m.id)
@@ -290,13 +289,14 @@ func (f *facts) checkPeers(r *findingList, m *endpointState) {
 		}
 		longest = max(longest, at)
 		if at > f.limits.RoundTrip.Seconds() {
-			r.add("slow-peer", "endpoint", m.endpoint, "peer", peer, "time", formatDuration(time.Duration(at*float64(time.Second))))
+			r.add("slow-peer", "endpoint", m.endpoint, "peer", f.peerName(m, peer),
+				"time", formatDuration(time.Duration(at*float64(time.Second))))
 		}
 	}
 	const detour = "holdfast_peer_detour"
 	for _, peer := range m.metrics.values(detour, "To") {
 		if m.metrics.on(detour, "To", peer) && !f.hasMoved(peer) {
-			r.add("peer-detour", "endpoint", m.endpoint, "peer", peer, "urls", f.peerURLs(peer))
+			r.add("peer-detour", "endpoint", m.endpoint, "peer", f.peerName(m, peer), "urls", f.peerURLs(peer))
 		}
 	}
 	if timeout, ok := m.metrics.get("holdfast_setting", "name", "election-timeout"); ok && timeout < f.limits.ElectionFactor*longest {

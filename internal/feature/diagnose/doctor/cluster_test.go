@@ -57,7 +57,8 @@ func TestTwoMembersAndThenOne(t *testing.T) {
 	for _, m := range list.Members {
 		ids[m.Name] = m.ID
 	}
-	eventually(t, "slow-peer", fmt.Sprintf("The p99 round-trip time from %s to member %x is 102µs or more.", a.client, ids["m2"]), func() []Finding {
+	slowPeer := "The p99 round-trip time from " + a.client + " to member m2 is 102µs or more."
+	eventually(t, "slow-peer", slowPeer, func() []Finding {
 		found = examine(t, func(l *Limits) { l.RoundTrip, l.ElectionFactor, l.Observations = 1, 1e9, 1 }, a.client)
 		// The measured time depends on the machine, so replace it by a fixed value.
 		for i, f := range found {
@@ -170,10 +171,12 @@ func TestAlarms(t *testing.T) {
 		}
 	}
 	raise(etcdserverpb.AlarmType_NOSPACE)
-	expect(t, examine(t, nil, m.client), "alarm-no-space", fmt.Sprintf("The alarm NOSPACE is active for member %x: writes that need space are refused.", status.Header.MemberId))
+	expect(t, examine(t, nil, m.client), "alarm-no-space",
+		"The alarm NOSPACE is active for member one: writes that need space are refused.")
 	raise(etcdserverpb.AlarmType_CORRUPT)
 	found := eventually(t, "quarantined", "The member at "+m.client+" is in quarantine and refuses reads and writes.", func() []Finding { return examine(t, nil, m.client) })
-	expect(t, found, "alarm-corrupt", fmt.Sprintf("The alarm CORRUPT is active for member %x: its state differs from the others', or is damaged.", status.Header.MemberId))
+	expect(t, found, "alarm-corrupt",
+		"The alarm CORRUPT is active for member one: its state differs from the others', or is damaged.")
 	expect(t, found, "not-ready", "The member at "+m.client+" is not ready: data_corruption failed: alarm activated: CORRUPT.")
 }
 

@@ -37,6 +37,9 @@ var clusterConditions = []Condition{
 	{"link-cut", Error, "The link between {name} and {others} does not work.",
 		"Check the network and the firewalls between the machines, in both directions, at the ports of their peer URLs. If small packets pass, check the MTU. Then check again: \"holdfast status\"."},
 	// "status" shows only the first few warnings. These come first, because they announce an outage.
+	{"repeated-crashes", Warning, "The member {name} has crashed {count} times in the last {period}.",
+		"\"holdfast events --incidents\" tells how each run ended. Look in the member's log for an error, and in " +
+			"the kernel's log for a lack of memory. The warning ends at most {period} after the last crash."},
 	{"expiry-postponed", Warning, "The end of {leases} is postponed: a member's disk has no room to delete the keys.",
 		"Free space on the full disks, or enlarge them. The leases then end by themselves."},
 	{"no-room-to-delete", Warning, "The disk of {endpoint} has no room to delete all keys: free {missing} there.",

@@ -315,7 +315,9 @@ func TestCertificatesThatFailLater(t *testing.T) {
 	absent(t, examineAs(t, spec, func(l *Limits) { l.Certificate = time.Hour }), "certificate-ending", "peer-certificate-usage")
 	servertest.WriteFile(t, dir, "peer.key", []byte("no key"))
 	expect(t, examineAs(t, spec, nil), "tls-files-unusable",
-		"A TLS file of "+m.client+" is missing or invalid. The member uses the previous version, but would not start again.")
+		"A TLS file of "+m.client+" is missing or invalid. The member uses the previous version, "+
+			"but would not start again. The reason: the key "+key+
+			`: it holds no private key: there is no "-----BEGIN PRIVATE KEY-----".`)
 	for _, leaf := range []servertest.Leaf{{OnlyClient: true}, {OnlyServer: true}} {
 		authority.Issue(leaf).Write(t, dir, "peer")
 		absent(t, examineAs(t, spec, nil), "tls-files-unusable")

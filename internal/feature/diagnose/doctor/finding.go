@@ -54,6 +54,10 @@ func ExitCode(findings []Finding) int {
 
 var placeholder = regexp.MustCompile(`\{[a-z]+\}`)
 
+// reportedReason may be among the pairs of any finding. Its text is the member's own explanation, which follows the
+// sentence unless it is empty.
+const reportedReason = "reported reason"
+
 type findingList struct {
 	findings        []Finding
 	steps           map[Finding][]Step // the advice of each finding
@@ -91,7 +95,13 @@ func (r *findingList) addAdvised(id, advice string, pairs ...string) {
 			lines[i] = fmt.Sprintf("%d. %s", i+1, lines[i])
 		}
 	}
-	f := Finding{c.ID, c.Severity, shell.Text(fill(c.Sentence)), strings.Join(lines, "\n")}
+	sentence := fill(c.Sentence)
+	for pair := range slices.Chunk(pairs, 2) {
+		if pair[0] == reportedReason && pair[1] != "" {
+			sentence += " The reason: " + strings.TrimSuffix(pair[1], ".") + "."
+		}
+	}
+	f := Finding{c.ID, c.Severity, shell.Text(sentence), strings.Join(lines, "\n")}
 	if r.steps == nil {
 		r.steps = map[Finding][]Step{}
 	}

@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"fmt"
 	"slices"
 	"time"
 
@@ -22,6 +23,14 @@ func (f *facts) incidents() (list []Incident) {
 		list = append(list, Incident{e.Time / 1000, e.Kind, shell.Text(e.Text), e.Merged})
 	}
 	return list
+}
+
+// checkCrashes reports a member that has crashed repeatedly, although it runs now.
+func (f *facts) checkCrashes(r *findingList, m *endpointState) {
+	if count := int(m.metrics.value("holdfast_recent_crashes")); count >= f.limits.Crashes {
+		window := time.Duration(m.metrics.value("holdfast_recent_crashes_window_seconds")) * time.Second
+		r.add("repeated-crashes", "name", f.nameAt(m), "count", fmt.Sprint(count), "period", formatDuration(window))
+	}
 }
 
 // checkBackups reports regular backups that have stopped. Each backup is known to the member that the client has used.

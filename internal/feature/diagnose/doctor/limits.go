@@ -14,6 +14,7 @@ type Limits struct {
 	ElectionFactor float64       // minimal ratio of the election timeout to the round trip
 	LeaderChanges  int           // number of recent leader changes that is reported
 	LeaderPeriod   time.Duration // changes since a member's start must also be closer than this on average
+	Crashes        int           // number of a member's recent crashes that is reported
 	QuotaShare     float64       // used share of the quota
 	FreeBytes      int64         // free space on the disk
 	Certificate    time.Duration // remaining validity
@@ -35,7 +36,7 @@ func DefaultLimits() Limits {
 		ClockOffset: time.Second,
 		Sync:        100 * time.Millisecond, Apply: 250 * time.Millisecond, RoundTrip: 150 * time.Millisecond,
 		ElectionFactor: 10,
-		LeaderChanges:  5, LeaderPeriod: 20 * time.Minute,
+		LeaderChanges:  5, LeaderPeriod: 20 * time.Minute, Crashes: 3,
 		QuotaShare: 0.8, HistoryShare: 0.25, FreeBytes: 1 << 30,
 		Certificate: 30 * 24 * time.Hour,
 		Revisions:   1_000_000, Leases: 100_000, Tokens: 50_000, SlowWatchers: 100,

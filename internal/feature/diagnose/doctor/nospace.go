@@ -12,7 +12,7 @@ const adviceSetAside = "Of the free space, {aside} are set aside for deleting th
 
 // addNoSpace adds the finding for the alarm NOSPACE of a member, with the way out that fits its cause.
 func (f *facts) addNoSpace(r *findingList, id uint64) {
-	advice, pairs := "", []string{"member", fmt.Sprintf("%x", id)}
+	advice, pairs := "", []string{"member", f.nameByID(id)}
 	if m := f.stateOf(id); m != nil {
 		v, live, quota := m.space(true), m.liveBytes(), m.status.DbSizeQuota
 		// Each figure is rounded to its safe side, so that an operator who just meets it ends the alarm.

@@ -170,7 +170,9 @@ func Cluster(ctx context.Context, o Options) (*Summary, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
-	return summarize(f), nil
+	summary := summarize(f)
+	f.addManual(summary)
+	return summary, nil
 }
 
 // close closes the clients of the endpoints.

@@ -110,6 +110,9 @@ func (f *facts) member(id uint64) *pb.Member {
 	return nil
 }
 
+// nameByID returns the name of the member with an id, or the id if there is no such member.
+func (f *facts) nameByID(id uint64) string { return nameOf(cmp.Or(f.member(id), &pb.Member{ID: id})) }
+
 // nameAt returns the name of the member at an endpoint, or the endpoint if that is unknown.
 func (f *facts) nameAt(m *endpointState) string {
 	if member := f.member(m.id); member != nil {

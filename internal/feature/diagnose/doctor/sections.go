@@ -22,6 +22,7 @@ var sections = []struct {
 	{"operations/troubleshooting.md#requests-are-slow", []string{
 		"member-lagging", "apply-behind", "slow-apply", "proposals-pending"}},
 	{"operations/troubleshooting.md#a-minority-of-the-members-is-lost", []string{"member-silent"}},
+	{"operations/troubleshooting.md#a-member-crashes-repeatedly", []string{"repeated-crashes"}},
 	{"operations/troubleshooting.md#no-member-answers", []string{
 		"no-endpoint-answers", "peer-port", "tls-expected", "plain-expected", "check-failed"}},
 	{"operations/troubleshooting.md#a-member-is-damaged-or-has-different-data", []string{

@@ -156,7 +156,7 @@ func TestMembersThatDiffer(t *testing.T) {
 			func(a, b *stub) {
 				a.metrics = "holdfast_peer_clock_offset_seconds{To=\"2\"} -7.5\n"
 			},
-			func(a, b *stub) string { return "The clocks of member 0000000000000001 and member 2 are 7.5s apart." },
+			func(a, b *stub) string { return "The clocks of member 1 and member 2 are 7.5s apart." },
 		},
 		"member-lagging": {
 			func(a, b *stub) { b.status.RaftIndex, b.status.RaftAppliedIndex = 30_000, 30_000 },

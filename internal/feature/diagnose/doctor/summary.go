@@ -115,11 +115,8 @@ func summarize(f *facts) *Summary {
 	var alarms []string
 	for _, m := range members {
 		for _, a := range m.alarms {
-			alarm, member := Alarm{a.Alarm.String(), fmt.Sprintf("%x", a.MemberID)}, f.member(a.MemberID)
-			text := alarm.Type + " on " + alarm.Member
-			if member != nil {
-				text = alarm.Type + " on " + nameOf(member)
-			}
+			alarm := Alarm{a.Alarm.String(), fmt.Sprintf("%x", a.MemberID)}
+			text := alarm.Type + " on " + f.nameByID(a.MemberID)
 			if f.isFence(a) {
 				text = "writes are fenced by a migration"
 			} else if !slices.Contains(s.Alarms, alarm) {

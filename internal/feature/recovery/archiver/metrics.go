@@ -1,6 +1,7 @@
 package archiver
 
 import (
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -21,6 +22,8 @@ type Metrics struct {
 	spool             prometheus.Gauge
 	restoreTestTime   prometheus.Gauge
 	restoreTestFailed prometheus.Gauge
+
+	restoreTestFailure atomic.Pointer[string]
 }
 
 // NewMetrics creates the metrics and registers them with r.
@@ -53,5 +56,14 @@ func NewMetrics(r prometheus.Registerer) *Metrics {
 // setRestoreTest sets the metrics of the last restore test.
 func (m *Metrics) setRestoreTest(t archive.RestoreTest) {
 	m.restoreTestTime.Set(float64(t.Time.UnixMilli()) / 1000)
+	m.restoreTestFailure.Store(&t.Failure)
 	m.restoreTestFailed.Set(metric.Bool(t.Failure != ""))
+}
+
+// RestoreTestFailure returns why the last restore test that this member knows has failed, or "".
+func (m *Metrics) RestoreTestFailure() string {
+	if failure := m.restoreTestFailure.Load(); failure != nil {
+		return *failure
+	}
+	return ""
 }

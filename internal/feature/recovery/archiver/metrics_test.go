@@ -24,6 +24,9 @@ func TestFollowerForgetsFailedTrial(t *testing.T) {
 		defer r.stop()
 		metrics := r.archiver.Metrics
 		metrics.setRestoreTest(archive.RestoreTest{Time: time.Now(), Failure: "found while this member led"})
+		if got := metrics.RestoreTestFailure(); got != "found while this member led" {
+			t.Errorf("the reason is %q", got)
+		}
 		pass(10 * time.Second)
 		var failed dto.Metric
 		check(t, metrics.restoreTestFailed.Write(&failed))

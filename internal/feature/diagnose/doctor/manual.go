@@ -1,0 +1,34 @@
+package doctor
+
+import (
+	"fmt"
+	"net/url"
+	"strings"
+
+	"holdfast/internal/lib/shell"
+)
+
+// addManual adds the fact that says where the manual explains the verdict's finding. Only commands need it, because
+// the console has links of its own.
+func (f *facts) addManual(s *Summary) {
+	if s.Verdict.Finding != "" && len(f.responding()) > 0 {
+		s.Facts = append(s.Facts, Fact{"Manual", shell.Text(f.findInManual(s.Verdict.Finding))})
+	}
+}
+
+// findInManual returns a link to a finding's section at a member that has answered this client. If a browser can get
+// the manual from none, it names the page of the static site.
+func (f *facts) findInManual(id string) string {
+	for _, m := range f.responding() {
+		if m.overview == nil || m.network != "tcp" || !m.details.GetServesManual() {
+			continue
+		}
+		link := url.URL{Scheme: "http", Host: m.host, Path: "/console/manual/finding/" + id}
+		if m.secure {
+			link.Scheme = "https"
+		}
+		return link.String()
+	}
+	page := strings.Replace(Section(id), ".md", ".html", 1)
+	return fmt.Sprintf(`manual/%s, which "holdfast man --html --dir=manual" writes`, page)
+}
