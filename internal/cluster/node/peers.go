@@ -77,7 +77,7 @@ func (p *Peers) setPeers(members []member.Member) {
 		if urls == nil {
 			urls = slices.Clone(m.PeerURLs)
 		}
-		list = append(list, transport.Peer{ID: m.ID, URLs: urls, Observer: m.Observer})
+		list = append(list, transport.Peer{ID: m.ID, URLs: urls})
 	}
 	p.transport.SetPeers(list, removed)
 }

@@ -231,9 +231,6 @@ func (l *link) write(ctx context.Context, conn net.Conn, broken <-chan struct{},
 		if buffer = l.outbox.fill(buffer); len(buffer) == 0 {
 			select {
 			case <-l.wake:
-				if l.class == ClassData {
-					time.Sleep(l.p.dataPause())
-				}
 			case <-ticker.C:
 				due = true
 			case <-broken:

@@ -88,8 +88,6 @@ const (
 type Peer struct {
 	ID   ident.MemberID
 	URLs []string
-	// Observer says that no commit waits for the peer.
-	Observer bool
 }
 
 // Hello has the versions and settings of a member, which members exchange when they connect.

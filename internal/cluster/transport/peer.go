@@ -27,7 +27,6 @@ type peer struct {
 	calls        *callLink
 	reverse      reverseConns
 	foreign      atomic.Bool // the last attempt to connect has reached another cluster or founding
-	observer     atomic.Bool // see Peer.Observer
 	sending      atomic.Bool // a snapshot is being sent
 	arrived      byteCount   // bytes read from its latest data connection
 	unlisted     bool        // connected, but not named by SetPeers; guarded by Transport.mu
@@ -143,22 +142,6 @@ func (p *peer) recordProbe(sent time.Time, roundTrip time.Duration, wall time.Ti
 	p.mu.heard = p.mu.answered
 	p.mu.clock.add(wall.Sub(sent.Add(roundTrip/2)), roundTrip)
 	p.updateActive()
-}
-
-// Data for an observer waits for one part in observerPauseShare of its round trip, and at most for maxObserverPause.
-const observerPauseShare, maxObserverPause = 16, 4 * time.Millisecond
-
-// dataPause returns how long an idle link waits before it sends new data. On a fast disk the voters commit an entry
-// within that time. So the writes to the observers' sockets do not delay them, and the entry leaves with the news of
-// its commit. An observer nearby, whose clients would notice a pause, has none.
-func (p *peer) dataPause() time.Duration {
-	if !p.observer.Load() {
-		return 0
-	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	fastest, _ := p.mu.clock.best()
-	return min(fastest.roundTrip/observerPauseShare, maxObserverPause).Truncate(time.Millisecond)
 }
 
 // addInbound records that the peer has opened an urgent connection (1), or that one has ended (-1).

@@ -123,7 +123,6 @@ func (t *Transport) SetPeers(peers []Peer, removed []ident.MemberID) {
 		} else {
 			next[p.ID] = t.newPeer(p.ID, p.URLs, false)
 		}
-		next[p.ID].observer.Store(p.Observer)
 	}
 	for id, p := range next {
 		if named[id] || p.unlisted && !slices.Contains(t.mu.removed, id) {
