@@ -91,7 +91,7 @@ func serve(program string, args []string) int {
 // signal ends ctx. A member that the cluster removes although it is still in
 // --peers is started again, and joins anew.
 func runMember(ctx context.Context, c config.Config, socketMode fs.FileMode, logger *zap.Logger, console bool) int {
-	options := daemon.Options{Logger: logger, Starting: extendStart, SocketMode: socketMode, Sweeping: addThread}
+	options := daemon.Options{Logger: logger, Starting: extendStart, SocketMode: socketMode, Sweeping: exactTimers}
 	m, err := daemon.Start(ctx, c, options)
 	if err != nil {
 		if ctx.Err() != nil {

@@ -19,31 +19,37 @@ const (
 var timers struct {
 	sync.Mutex
 	usual   time.Duration // the timer slack of the process when timers need not be exact
-	exact   bool
-	running bool // setTimerSlack is running
+	callers int           // of exactTimers that have not called end
+	running bool          // setTimerSlack is running
 }
 
-// exactTimers decides whether timers are exact. It matters only if the process was started with
+// exactTimers makes timers exact until all callers have called end. It matters only if the process was started with
 // late timers (--timer-slack), which save processor time.
 //
 // An idle thread of the Go runtime sleeps for 3 µs before it takes work from another thread, and in
 // that time no other thread looks for work. With late timers the 3 µs become 4 ms in which nothing
 // is done. That happens when there is little to do but pauses between pieces of work. Exact timers at
 // all times would take 10 to 15 % more processor time for each put.
-func exactTimers(wanted bool) {
+func exactTimers() (end func()) {
 	t := &timers
 	t.Lock()
 	defer t.Unlock()
 	if t.usual == 0 {
 		now, err := unix.PrctlRetInt(unix.PR_GET_TIMERSLACK, 0, 0, 0, 0)
 		if err != nil {
-			return
+			return func() {}
 		}
 		t.usual = time.Duration(now)
 	}
-	if t.exact = wanted; t.usual > exactSlack && !t.running {
+	t.callers++
+	if t.usual > exactSlack && !t.running {
 		t.running = true
 		go setTimerSlack()
+	}
+	return func() {
+		t.Lock()
+		defer t.Unlock()
+		t.callers--
 	}
 }
 
@@ -56,7 +62,7 @@ func setTimerSlack() {
 	for left := exactAfter; ; left-- {
 		t.Lock()
 		slack := t.usual
-		if t.exact {
+		if t.callers > 0 {
 			slack, left = exactSlack, exactAfter
 		}
 		if left == 0 {

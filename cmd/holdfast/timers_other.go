@@ -3,4 +3,4 @@
 package main
 
 // exactTimers does nothing, because only Linux has late timers.
-func exactTimers(bool) {}
+func exactTimers() (end func()) { return func() {} }

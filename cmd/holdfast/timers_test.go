@@ -30,7 +30,8 @@ func TestExactTimers(t *testing.T) {
 	if err := unix.Prctl(unix.PR_SET_TIMERSLACK, uintptr(late), 0, 0, 0); err != nil {
 		t.Fatal(err)
 	}
-	exactTimers(true)
+	endFirst, endSecond := exactTimers(), exactTimers()
+	endFirst()
 	runtime.UnlockOSThread()
 	are := func(want time.Duration) func() bool {
 		return func() bool {
@@ -39,6 +40,6 @@ func TestExactTimers(t *testing.T) {
 		}
 	}
 	servertest.WaitFor(t, "timers are exact", are(exactSlack))
-	exactTimers(false)
+	endSecond()
 	servertest.WaitFor(t, "timers are late again", are(late))
 }
