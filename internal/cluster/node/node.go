@@ -13,7 +13,8 @@
 // indexer belong to one store (maintenance). The goroutine "stores" sends snapshots and removes stores that were
 // replaced. The lookahead answers committed renewals of leases while the applier is behind. The monitor decides
 // the member's health, and the goroutine "successor" asks a voter that should lead whether it can. The counter
-// finds out which of the waiting writes scan only a few keys.
+// finds out which of the waiting writes scan only a few keys. The goroutines "checker" and "watchers" run the Checker
+// and the watch.Hub.
 //
 // The goroutines are connected by queues. The bounds of the proposal queue and raft's own limits
 // bound these queues too. Messages of other members have bounds of their own. Ticks come first,
