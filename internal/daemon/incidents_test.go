@@ -274,23 +274,21 @@ func (n *night) operate() {
 	}
 }
 
-// A small cluster records the loss of most of its few keys and leases.
+// A small cluster records the loss of most of its few keys.
 func TestSmallIncidents(t *testing.T) {
 	membertest.Virtual(t, func(t *testing.T) {
 		n := &night{Cluster: membertest.NewCluster(t, 1)}
 		n.Start(n.Members...)
 		client, ctx := n.Client(n.Leader()), t.Context()
 		n.nextPeriod()
-		for i := range 20 {
-			n.must(client.Grant(ctx, 3))
+		for i := range 60 {
 			n.must(client.Put(ctx, fmt.Sprint("/shop/", i), ""))
 		}
-		for i := range 20 {
+		for i := range 60 {
 			n.must(client.Delete(ctx, fmt.Sprint("/shop/", i)))
 		}
 		n.nextPeriod()
-		mustHaveEvent(n.Cluster, client, "20 keys were deleted")
-		mustHaveEvent(n.Cluster, client, "20 leases expired")
+		mustHaveEvent(n.Cluster, client, "60 keys were deleted")
 	})
 }
 

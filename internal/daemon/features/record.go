@@ -45,7 +45,7 @@ func (s *Set) recordExpiries(p *machine.Pending) {
 		return
 	}
 	if now := s.core.Node().Status(); now.Leading && now.Term == p.Applied().Position.Term {
-		s.Record.Calls.AddExpiries(p, int64(s.core.Node().Leases().Len()))
+		s.Record.Calls.AddExpiries(p)
 	}
 }
 

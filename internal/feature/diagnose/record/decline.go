@@ -2,17 +2,17 @@ package record
 
 import "math"
 
-// A decline is how the store's number of keys, or of leases, has fallen during some removals. It tells a loss from
-// routine: locks and queues delete many keys too, but the store does not shrink.
+// A decline is how the store's number of keys has fallen during some removals. It tells a loss from routine: locks and
+// queues delete many keys too, but the store shrinks only by their length.
 type decline struct {
 	most int64 // the highest number before any of the removals; 0 if there were none
 	left int64 // the number after the last removal
 }
 
-// A decline is a loss from a tenth of the store on, but a few keys are none.
+// A decline is a loss from a tenth of the store on, but the waiters of a lock or a short queue are none.
 const (
 	lossShare = 0.1
-	minLoss   = 10
+	minLoss   = 50
 )
 
 // extend adds later removals.

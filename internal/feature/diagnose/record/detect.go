@@ -71,7 +71,7 @@ func (d *detector) inspect(to *Record, p *holdfastpb.Period, counts exactCounts)
 	}
 	d.deleted.inspect(to, deletionRule.during(counts.keys), p, counts.deletions, clients)
 	expired := float64(byCalls.total(expiries))
-	if r := d.expired.observe(expiryRule.during(counts.leases), p, expired, expiries); r != nil {
+	if r := d.expired.observe(expiryRule, p, expired, expiries); r != nil {
 		keys := ""
 		if most := heaviest(r.rows, byCalls); len(most.Key) > 0 {
 			keys = ", with keys such as " + DescribeKeys(most)

@@ -26,9 +26,9 @@ type Sampler struct {
 
 // exactCounts are the figures of a period that are not sampled.
 type exactCounts struct {
-	deletions    deletions
-	failures     failures
-	keys, leases decline
+	deletions deletions
+	failures  failures
+	keys      decline
 }
 
 const (
@@ -92,12 +92,9 @@ func (s *Sampler) Tick() {
 const leaseExpiry = "LeaseExpiry"
 
 // AddExpiries counts the leases that have expired in a batch of entries. Only the leader calls it, so that the
-// cluster counts each lease once. left is the number of leases after the batch.
-func (s *Sampler) AddExpiries(p *machine.Pending, left int64) {
+// cluster counts each lease once.
+func (s *Sampler) AddExpiries(p *machine.Pending) {
 	leases := int64(p.LeaseCounts().Expired)
-	s.mu.Lock()
-	s.mu.leases.extend(decline{most: left + leases, left: left})
-	s.mu.Unlock()
 	weight := s.Weight(leases << 10) // rare and important, so they are nearly always counted exactly
 	if weight == 0 {
 		return
