@@ -29,7 +29,7 @@ func (m *Core) Purge(ctx context.Context) (purged maintenance.Purged, holders []
 		add("the archive, until its files from before now have expired")
 	}
 	if purged.BackedUp {
-		add("the backups that were made before now: the next one is a full backup; delete the earlier ones then")
+		add(`the backups that were made before now: make one with "backup --full", and then delete the earlier ones`)
 	}
 	for _, dir := range []struct{ path, what string }{
 		{m.dir.SpoolDir(), "changes that wait for the archive"},
