@@ -126,6 +126,7 @@ func TestFullDiskOfASmallerMemberIntegration(t *testing.T) {
 			c.leave(2, c.reserve/2) // merges may have freed just enough for the deletion
 			keys.deleteAllOnce()
 			c.terminate(small)
+			c.leave(2, 128<<10) // too little to open the store, which alone knows the sizes of the keys
 			c.startWithRoomAskedFor(2)
 			keys.verify()
 		})

@@ -35,6 +35,20 @@ func (m *Core) explainFullDisk(err error) error {
 // It is too low for keys that an older release has written and this one has not counted yet.
 func (m *Core) roomToRun() uint64 { return m.minFree + uint64(m.deletionBytes.Load()) }
 
+// estimateDeletionBytes is for a store that does not open, and so cannot tell the sizes of its keys. The size of its
+// files stands for them. That is too low for keys that compress well, but enough to open the store.
+func (m *Core) estimateDeletionBytes() {
+	fs, dir := m.o.FS, m.dir.StoreDir()
+	names, _ := fs.List(dir) // the start fails with the store's own error
+	var bytes int64
+	for _, name := range names {
+		if info, err := fs.Stat(fs.PathJoin(dir, name)); err == nil {
+			bytes += info.Size()
+		}
+	}
+	m.deletionBytes.Store(bytes)
+}
+
 // noteDeletionBytes follows each batch. A command that fails is taken back, so only complete ones count.
 func (m *Core) noteDeletionBytes(*machine.Pending) {
 	m.deletionBytes.Store(m.node.Replica.Machine().DeletionBytes())

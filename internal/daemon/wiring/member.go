@@ -352,6 +352,7 @@ func (m *Core) openData() (err error) {
 	m.storeDamaged = m.marks.Quarantine.Damaged
 	id := dir.Identity()
 	if m.db, err = m.openStore(dir.StoreDir()); err != nil {
+		m.estimateDeletionBytes()
 		return withAdvice(err)
 	}
 	applied, err := m.db.Applied()
