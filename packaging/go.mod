@@ -7,10 +7,10 @@ tool github.com/goreleaser/nfpm/v2/cmd/nfpm
 require (
 	golang.org/x/sys v0.51.0
 	google.golang.org/protobuf v1.36.12
-	helm.sh/helm/v4 v4.3.2
-	k8s.io/api v0.37.2
-	k8s.io/apimachinery v0.37.2
-	k8s.io/client-go v0.37.2
+	helm.sh/helm/v4 v4.3.3
+	k8s.io/api v0.37.4
+	k8s.io/apimachinery v0.37.4
+	k8s.io/client-go v0.37.4
 	sigs.k8s.io/yaml v1.6.0
 )
 
