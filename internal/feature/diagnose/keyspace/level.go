@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/state/command"
 	"holdfast/internal/state/mvcc"
 )
 
@@ -114,7 +115,7 @@ func (s *Source) Measure(ctx context.Context, l Level, names []Name, report func
 	}
 	defer r.close()
 	m := measurement{reader: r, names: names, report: report, reportedAt: time.Now()}
-	if s.Cache != nil && s.Revision == 0 && s.Readable.Cover(prefixInterval(l.Prefix)) {
+	if s.Cache != nil && s.Revision == 0 && s.Readable.Cover(command.PrefixInterval(l.Prefix)) {
 		if m.cached, err = s.Cache.at(ctx, s.View); err != nil {
 			return err
 		}

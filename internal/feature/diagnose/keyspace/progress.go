@@ -24,7 +24,7 @@ func (s *Source) scan(ctx context.Context, prefix, from []byte, visit func(mvcc.
 	var progress Progress
 	var err error
 	if s.Readable.Cover(command.Interval{Shape: command.From, Start: []byte{0}}) {
-		if progress.All, err = s.View.EstimateKeys(prefixInterval(prefix)); err != nil {
+		if progress.All, err = s.View.EstimateKeys(command.PrefixInterval(prefix)); err != nil {
 			return progress, err
 		}
 	}

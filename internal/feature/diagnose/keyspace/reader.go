@@ -5,8 +5,6 @@ import (
 	"context"
 	"sort"
 
-	clientv3 "go.etcd.io/etcd/client/v3"
-
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/throttle"
 	"holdfast/internal/state/command"
@@ -38,7 +36,7 @@ const throttleSteps = 512
 
 // open returns a reader of the keys that begin with prefix. It stands before the first one.
 func (s *Source) open(ctx context.Context, prefix []byte) (*reader, error) {
-	walk, err := s.View.Walk(ctx, prefixInterval(prefix), s.Revision)
+	walk, err := s.View.Walk(ctx, command.PrefixInterval(prefix), s.Revision)
 	if err != nil {
 		return nil, err
 	}
@@ -88,19 +86,5 @@ func (r *reader) key() []byte { return r.walk.Row().Key() }
 
 func (r *reader) err() error { return r.walk.Err() }
 
-// prefixInterval returns the interval of the keys that begin with prefix.
-func prefixInterval(prefix []byte) command.Interval {
-	end := prefixEnd(prefix)
-	if end == nil {
-		return command.Interval{Shape: command.From, Start: prefix}
-	}
-	return command.Interval{Shape: command.Span, Start: prefix, End: end}
-}
-
 // prefixEnd returns the lowest key above all that begin with prefix, or nil if there is none.
-func prefixEnd(prefix []byte) []byte {
-	if end := clientv3.GetPrefixRangeEnd(string(prefix)); end != "\x00" {
-		return []byte(end)
-	}
-	return nil
-}
+func prefixEnd(prefix []byte) []byte { return command.PrefixInterval(prefix).End }
