@@ -111,8 +111,9 @@ var memberConditions = []Condition{
 	{"slow-sync", Warning, "The disk of {endpoint} is slow: the p99 latency of log syncs is {time} or more.",
 		"Put the data directory on a fast local SSD that nothing else uses, and check the disk's health."},
 	{"audit-fails", Error, "The member at {endpoint} cannot write its audit file.",
-		"Its log gives the reason. With --audit-required it refuses changes meanwhile. Make the directory of --audit-log writable for the member, and check that it has free space. " +
-			"Under systemd, the directory must be in ReadWritePaths."},
+		"Make the directory of --audit-log writable for the member, and check that it has free space. " +
+			"Under systemd, the directory must be in ReadWritePaths. " +
+			"With --audit-required the member refuses changes meanwhile. The member's log has the error."},
 	{"backups-stopped", Warning, "Backups were stored every {interval}, but the last one is {period} old.",
 		"Check the backup job and its destination. If you have ended it, this warning ends in a week."},
 	{"archive-fails", Warning, "The member at {endpoint} cannot use the archive, or knows that a restore from it would fail.",
