@@ -261,6 +261,13 @@ groups:
         annotations:
           runbook_url: '{{ with query "holdfast:manual" }}{{ first . | label "url" }}/operations/alerts.html{{ else }}docs/operations/alerts.md{{ end }}#holdfasttlsfilesunusable'
           summary: '{{ $labels.instance }} would not start again, because a TLS file is missing or invalid; its log names the file.'
+      - alert: holdfastRepeatedCrashes
+        # A member in a restart loop misses scrapes, which must not end the alert.
+        expr: max_over_time(holdfast_recent_crashes{job=~".*(etcd|holdfast).*"}[10m]) >= 3
+        labels: {severity: warning}
+        annotations:
+          runbook_url: '{{ with query "holdfast:manual" }}{{ first . | label "url" }}/operations/alerts.html{{ else }}docs/operations/alerts.md{{ end }}#holdfastrepeatedcrashes'
+          summary: '{{ $labels.instance }} has crashed {{ $value }} times within 30 minutes; "holdfast events --incidents" tells how each run ended.'
       - alert: holdfastSpaceRunningOut
         expr: holdfast_space_left_seconds{job=~".*(etcd|holdfast).*"} < 86400
         for: 1m
