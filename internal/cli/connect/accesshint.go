@@ -24,10 +24,16 @@ func (c *Connector) AccessHint(err error) string {
 	if strings.Contains(err.Error(), rpctypes.ErrUserEmpty.Error()) && c.Spec.Auth == nil {
 		return "If the cluster has authentication enabled, log in with --user=NAME or --credentials=FILE."
 	}
-	if last := c.denials.last.Load(); last != nil && isDenial(err.Error()) {
-		return last.hint(c.Flags)
+	last := c.denials.last.Load()
+	if last == nil || !isDenial(err.Error()) {
+		return ""
 	}
-	return ""
+	hint := last.hint(c.Flags)
+	if last.user != "" && c.Spec.Auth == nil { // only a login shows that the user exists
+		hint += "\nThe name comes from the certificate. If the cluster has no such user, root must add it with " +
+			`"holdfast user add NAME --no-password".`
+	}
+	return hint
 }
 
 // userOf returns the name under which a client calls, or "" if it is unknown.
@@ -48,6 +54,8 @@ func (d *denial) hint(connection []string) string {
 	switch d.request.(type) {
 	case *pb.LeaseRevokeRequest, *pb.LeaseTimeToLiveRequest, *pb.LeaseKeepAliveRequest:
 		return who + " " + leaseRule
+	case *pb.LeaseGrantRequest:
+		return who + " may not grant this lease."
 	case *pb.LeaseLeasesRequest:
 		return who + " needs permission to read the keys of all leases."
 	}
