@@ -11,7 +11,7 @@ for release in ${UPGRADE_RELEASES:-${RELEASED:-$(scripts/released.sh)}}; do
 	commit=$(scripts/released.sh --commit "$release")
 	HOLDFAST_RELEASED=$(scripts/released.sh "$commit")
 	export HOLDFAST_RELEASED
-	tests='TestRollingUpgrade|TestFailoverBesideRelease|TestBackupOfRelease'
+	tests='TestRollingUpgrade|TestFailoverBesideRelease|TestBackupOfRelease|TestCommandsAgainstRelease'
 	# The move to a secret and --peers, without a failed request.
 	[[ $commit == "$(scripts/released.sh --commit 0.1.0)" ]] || tests+='|TestMoveToSecret/from_no_TLS'
 	go test -count=1 -v -run "$tests" ./test/e2e || failed+=" $release"

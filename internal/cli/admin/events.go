@@ -97,7 +97,6 @@ func (o *eventsOptions) run(cmd *cobra.Command, f *connect.Program) error {
 		return cmdline.BadArguments("--write-out is %q, but events supports simple and json", form)
 	}
 	printer := &EventPrinter{Command: cmd, JSON: form == "json", Dates: true}
-	q.WithoutMerged = !printer.JSON && !o.follow // the limit counts what is printed
 	if to != nil {
 		err := to.WithExtension(cmd, func(ctx context.Context, client *clientv3.Client) error {
 			return o.show(ctx, clusterEvents(client, to), q, printer)
@@ -136,10 +135,13 @@ func (o *eventsOptions) show(ctx context.Context, source record.Source, q *holdf
 		}
 		return err
 	}
+	// The limit counts what is printed. The command applies it, because members up to 0.6.0 refuse WithoutMerged.
+	q.Limit = record.MaxEvents
 	story, err := source(ctx, q)
 	if err != nil {
 		return err
 	}
+	story = record.Trim(story, &holdfastpb.EventsRequest{Limit: o.limit, WithoutMerged: !printer.JSON})
 	if len(story.Events) == 0 && !printer.JSON {
 		what := "events"
 		if q.Incidents {

@@ -62,12 +62,17 @@ func Story(q *holdfastpb.EventsRequest, parts []*holdfastpb.EventsResponse) *hol
 	})
 	mergeEnds(events)
 	for _, e := range foldCompactions(events) {
-		if e.Merged && q.WithoutMerged {
-			continue
-		}
 		if completeText(e); e.Incident || !q.Incidents {
 			story.Events = append(story.Events, e)
 		}
+	}
+	return Trim(story, q)
+}
+
+// Trim keeps the newest events of story, up to the limit of q. It first drops the merged events if q says so.
+func Trim(story *holdfastpb.EventsResponse, q *holdfastpb.EventsRequest) *holdfastpb.EventsResponse {
+	if q.WithoutMerged {
+		story.Events = slices.DeleteFunc(story.Events, (*recorded).GetMerged)
 	}
 	if excess := len(story.Events) - int(cmp.Or(q.Limit, DefaultEvents)); excess > 0 {
 		story.Events, story.More = story.Events[excess:], true
