@@ -289,6 +289,21 @@ func TestSmallIncidents(t *testing.T) {
 		}
 		n.nextPeriod()
 		mustHaveEvent(n.Cluster, client, "60 keys were deleted")
+
+		for _, leases := range []int{1, 30} {
+			time.Sleep(time.Minute)
+			for range leases {
+				lease, err := client.Grant(ctx, 3)
+				n.must(nil, err)
+				for i := range 60 / leases {
+					n.must(client.Put(ctx, fmt.Sprint("/services/", lease.ID, i), "", clientv3.WithLease(lease.ID)))
+				}
+			}
+		}
+		n.nextPeriod()
+		for _, leases := range []string{"1 lease", "30 leases"} {
+			mustHaveEvent(n.Cluster, client, leases+" expired within 10 s, with keys such as /services/*; 60 keys expired")
+		}
 	})
 }
 

@@ -47,11 +47,7 @@ func (p *Pending) execute(c *command.Command) error {
 		p.logCommand(c, changed, p.digest.open) // the digest is open if the command had any effect
 	}
 	p.digest.end()
-	if deleted := w.Deleted(); changed && deleted.Keys > 0 && c.Kind != command.KindLeaseExpire {
-		revoked := c.Kind == command.KindLeaseRevoke
-		keysLeft, _ := w.Live()
-		p.deletions = append(p.deletions, Deletion{deleted, w.Revision(), p.entry.Wall, revoked, keysLeft})
-	}
+	p.noteDeletion(c.Kind, changed, keysBefore)
 	if events := w.Changes().Events; c.Kind == command.KindLeaseExpire && len(events) > eventsBefore {
 		p.expiredKeys = append(p.expiredKeys, events[eventsBefore].Row.Key(), events[len(events)-1].Row.Key())
 	}
@@ -320,4 +316,20 @@ func spanOf(first, last []byte) *command.Interval {
 		return &command.Interval{Shape: command.Point, Start: slices.Clone(first)}
 	}
 	return &command.Interval{Shape: command.Span, Start: slices.Clone(first), End: slices.Concat(last, []byte{0})}
+}
+
+// noteDeletion adds the command that has just ended to the batch's Deletions, if it has deleted keys.
+func (p *Pending) noteDeletion(kind command.Kind, changed bool, keysBefore int64) {
+	d := Deletion{Revoked: kind == command.KindLeaseRevoke, Expired: kind == command.KindLeaseExpire}
+	d.KeysLeft, _ = p.writer.Live()
+	switch {
+	case d.Expired:
+		d.Keys = keysBefore - d.KeysLeft // each of its leases has had a revision of its own
+	case changed:
+		d.Deleted = p.writer.Deleted()
+	}
+	if d.Keys > 0 {
+		d.Revision, d.Wall = p.writer.Revision(), p.entry.Wall
+		p.deletions = append(p.deletions, d)
+	}
 }

@@ -345,12 +345,13 @@ func (p *Pending) LeaseCounts() lease.Counts { return p.leases.Counts() }
 // ExpiredKeys returns examples of the keys that the batch has deleted because their leases expired.
 func (p *Pending) ExpiredKeys() [][]byte { return p.expiredKeys }
 
-// Deletion is a client's command that has deleted keys.
+// Deletion is a command that has deleted keys.
 type Deletion struct {
 	mvcc.Deleted
 	Revision ident.Revision
 	Wall     int64 // as in RevisionTime
 	Revoked  bool  // it has revoked their lease
+	Expired  bool  // their leases have expired; Prefix is then empty
 	KeysLeft int64 // in the whole store
 }
 

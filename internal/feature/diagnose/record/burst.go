@@ -18,7 +18,7 @@ type burstRule struct {
 	// pause is set if no amount is ever usual. The burst then goes on across pauses of this length. If it lasts
 	// longer than that, a quarter of least is enough.
 	pause time.Duration
-	// decline is set for each period if the amounts are removals. It lowers least in a small store.
+	// decline is set for each period if the amounts are removals. A loss is a burst whatever least says.
 	decline decline
 }
 
@@ -45,7 +45,6 @@ type burst struct {
 type run struct {
 	start, until int64
 	total, peak  float64
-	least        float64 // the rule's, or less after a decline
 	decline      decline
 	rows         []*row
 	large, over  bool
@@ -58,7 +57,7 @@ func (b *burst) observe(rule burstRule, p *holdfastpb.Period, amount float64, ro
 	r := b.run
 	switch {
 	case r == nil && amount > 4*b.average && (rule.addsUp || amount >= rule.least):
-		r = &run{start: p.Start, least: rule.least, usual: b.periods == 0}
+		r = &run{start: p.Start, usual: b.periods == 0}
 		r.add(rule, p, amount, rows)
 	case r == nil:
 	case amount > 2*b.average && (rule.addsUp || amount >= rule.least/2):
@@ -93,9 +92,8 @@ func (b *burst) observe(rule burstRule, p *holdfastpb.Period, amount float64, ro
 func (r *run) add(rule burstRule, p *holdfastpb.Period, amount float64, rows []*row) {
 	r.until, r.total, r.peak = p.Point.Time, r.total+amount, max(r.peak, amount)
 	lasting := rule.pause > 0 && r.until-r.start > rule.pause.Milliseconds()
-	r.decline.extend(rule.decline)
-	r.least = min(r.least, r.decline.threshold())
-	r.large = r.total >= r.least || lasting && r.total >= r.least/4
+	r.decline.add(rule.decline)
+	r.large = r.large || r.total >= rule.least || lasting && r.total >= rule.least/4 || r.decline.isLoss()
 	for _, one := range rows {
 		if slices.ContainsFunc(rule.by, func(m measure) bool { return *m.of(one) > 0 }) {
 			r.rows = append(r.rows, one)

@@ -1,12 +1,15 @@
 package record
 
-import "math"
+import "holdfast/internal/state/machine"
 
-// A decline is how the store's number of keys has fallen during some removals. It tells a loss from routine: locks and
-// queues delete many keys too, but the store shrinks only by their length.
+// A decline is how many keys some deletions have cost the store: the keys that they deleted, less all keys that were
+// created between them. It tells a loss from routine. Locks and queues delete many keys too, but they create as many.
+// Other deletions never add to a decline, so one program's loss does not make another program's routine an incident.
 type decline struct {
-	most int64 // the highest number before any of the removals; 0 if there were none
-	left int64 // the number after the last removal
+	deleted     int64
+	first, last int64 // creations.count at the first and at the last deletion
+	lost        int64 // the largest decline of any part that was added, so later creations do not hide a loss
+	stored      int64 // the most keys that the store had before any of the deletions
 }
 
 // A decline is a loss from a tenth of the store on, but the waiters of a lock or a short queue are none.
@@ -15,19 +18,32 @@ const (
 	minLoss   = 50
 )
 
-// extend adds later removals.
-func (d *decline) extend(later decline) {
-	if later.most > 0 {
-		d.most, d.left = max(d.most, later.most), later.left
+// add adds other deletions, which may be earlier or later.
+func (d *decline) add(other decline) {
+	switch {
+	case other.deleted == 0:
+	case d.deleted == 0:
+		*d = other
+	default:
+		d.deleted += other.deleted
+		d.first, d.last = min(d.first, other.first), max(d.last, other.last)
+		d.lost = max(d.lost, other.lost, d.deleted-(d.last-d.first))
+		d.stored = max(d.stored, other.stored)
 	}
 }
 
-// threshold returns how many removals are a burst in a store of this size. It is infinite unless the store has lost
-// that many.
-func (d decline) threshold() float64 {
-	least := max(lossShare*float64(d.most), minLoss)
-	if float64(d.most-d.left) < least {
-		return math.Inf(1)
-	}
-	return least
+func (d *decline) isLoss() bool { return float64(d.lost) >= max(lossShare*float64(d.stored), minLoss) }
+
+// creations counts new keys by the store's growth between two deletions, so that a put costs nothing.
+type creations struct {
+	count int64
+	left  int64 // the store's keys after the last deletion
+}
+
+// declineOf takes the member's next deletion, and returns the decline of that deletion alone.
+func (c *creations) declineOf(d machine.Deletion) decline {
+	before := d.KeysLeft + d.Keys
+	c.count += max(before-c.left, 0) // a member that catches up skips deletions
+	c.left = d.KeysLeft
+	return decline{deleted: d.Keys, first: c.count, last: c.count, lost: d.Keys, stored: before}
 }

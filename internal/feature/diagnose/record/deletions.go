@@ -40,6 +40,7 @@ type deletionSum struct {
 	first, last ident.Revision
 	from, until int64 // milliseconds before the first revision and after the last, by the leader's clock
 	revoked     bool
+	decline     decline
 }
 
 func (s *deletionSum) add(other deletionSum) {
@@ -52,6 +53,7 @@ func (s *deletionSum) add(other deletionSum) {
 	s.first, s.last = min(s.first, other.first), max(s.last, other.last)
 	s.from, s.until = min(s.from, other.from), max(s.until, other.until)
 	s.revoked = s.revoked || other.revoked
+	s.decline.add(other.decline)
 }
 
 func (d deletions) add(group string, sum deletionSum) {
@@ -87,13 +89,14 @@ const maxParts = 4
 
 // describeParts names the groups that would each be a burst alone, if there are a few. Kubernetes keeps all keys in one
 // tree, so an accident there may share its burst with a routine job.
-func (d deletions) describeParts(least float64) string {
+func (d deletions) describeParts() string {
 	var parts []string
 	inOrder := func(a, b *deletionSum) int {
 		return cmp.Or(cmp.Compare(a.first, b.first), bytes.Compare(a.prefix, b.prefix))
 	}
 	for _, g := range slices.SortedFunc(maps.Values(d), inOrder) {
-		if prefix := string(wholeSegments(g.prefix)); prefix != "" && float64(g.keys) >= least {
+		large := float64(g.keys) >= deletionRule.least || g.decline.isLoss()
+		if prefix := string(wholeSegments(g.prefix)); prefix != "" && large {
 			parts = append(parts,
 				fmt.Sprintf("%d under %s from revision %d", g.keys, cleanText(prefix, maxNameBytes), g.first))
 		}
@@ -107,15 +110,18 @@ func (d deletions) describeParts(least float64) string {
 // AddDeletion counts a command that the member has applied.
 func (s *Sampler) AddDeletion(d machine.Deletion) {
 	at := d.Wall / int64(time.Millisecond)
-	sum := deletionSum{d.Keys, d.Prefix, d.Revision, d.Revision, at - 1, at + 1, d.Revoked}
 	group := grouping{segments: 2}.keyOf(&row{Key: d.Prefix}).prefix
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	decline := s.mu.created.declineOf(d)
+	if d.Expired {
+		s.mu.expired.add(decline)
+		return
+	}
 	if s.mu.deletions == nil {
 		s.mu.deletions = deletions{}
 	}
-	s.mu.deletions.add(group, sum)
-	s.mu.keys.extend(decline{most: d.KeysLeft + d.Keys, left: d.KeysLeft})
+	s.mu.deletions.add(group, deletionSum{d.Keys, d.Prefix, d.Revision, d.Revision, at - 1, at + 1, d.Revoked, decline})
 }
 
 // deletionBursts has a burst for each tree, so that two programs which delete at the same time get an event each.
@@ -125,7 +131,7 @@ type deletionBursts struct {
 }
 
 // inspect records the bursts of a period.
-func (b *deletionBursts) inspect(to *Record, rule burstRule, p *holdfastpb.Period, deleted deletions, clients []*row) {
+func (b *deletionBursts) inspect(to *Record, p *holdfastpb.Period, deleted deletions, clients []*row) {
 	for group := range deleted {
 		if tree := treeOf(group); tree != "" && b.trees[tree] == nil && len(b.trees) < 4*maxDeletionSums {
 			b.trees[tree] = &deletionBurst{burst: burst{periods: b.rest.periods}}
@@ -137,7 +143,7 @@ func (b *deletionBursts) inspect(to *Record, rule burstRule, p *holdfastpb.Perio
 		own, ownClients := maps.Clone(deleted), slices.Clone(clients)
 		maps.DeleteFunc(own, func(group string, _ *deletionSum) bool { return treeOf(group) != tree })
 		ownClients = slices.DeleteFunc(ownClients, func(r *row) bool { return !inTree(r) })
-		e := burst.inspect(to.name, rule, p, own, ownClients)
+		e := burst.inspect(to.name, p, own, ownClients)
 		if e != nil {
 			e.Subject += " " + tree
 			to.update(e)
@@ -150,7 +156,7 @@ func (b *deletionBursts) inspect(to *Record, rule burstRule, p *holdfastpb.Perio
 			delete(b.trees, tree)
 		}
 	}
-	if e := b.rest.inspect(to.name, rule, p, deleted, clients); e != nil {
+	if e := b.rest.inspect(to.name, p, deleted, clients); e != nil {
 		to.update(e)
 	}
 }
@@ -163,9 +169,7 @@ type deletionBurst struct {
 }
 
 // inspect returns the current version of the episode, or nil.
-func (b *deletionBurst) inspect(
-	member string, rule burstRule, p *holdfastpb.Period, deleted deletions, clients []*row,
-) *recorded {
+func (b *deletionBurst) inspect(member string, p *holdfastpb.Period, deleted deletions, clients []*row) *recorded {
 	now, _ := deleted.sums()
 	if b.periods == 0 && now.from > p.Start+2*time.Second.Milliseconds() {
 		b.periods++ // the member has seen a time without deletions
@@ -173,7 +177,7 @@ func (b *deletionBurst) inspect(
 	if b.run == nil {
 		b.sums, b.start = deletions{}, 0
 	}
-	r := b.observe(rule, p, float64(now.keys), clients)
+	r := b.observe(deletionRule.during(now.decline), p, float64(now.keys), clients)
 	if open := cmp.Or(r, b.run); open != nil && open.until == p.Point.Time {
 		for group, sum := range deleted {
 			b.sums.add(group, *sum)
@@ -189,7 +193,7 @@ func (b *deletionBurst) inspect(
 		revisions = fmt.Sprint("revisions ", main.first, " to ", main.last)
 	}
 	e := r.episode(event.Deletions, "deletions", "%d keys were deleted within %s at %s%s",
-		all.keys, lengthOf(main.from, main.until), revisions, b.sums.describeParts(r.least))
+		all.keys, lengthOf(main.from, main.until), revisions, b.sums.describeParts())
 	prefix := string(wholeSegments(main.prefix))
 	e.Time, e.Until, e.Topic, e.Advice = b.start, main.until, prefix, undeleteAdvice(prefix, main)
 	if own := int64(byDeleted.total(r.rows)); own > all.keys/2 {

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/dustin/go-humanize/english"
+
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/event"
 	"holdfast/internal/lib/shell"
@@ -69,14 +71,18 @@ func (d *detector) inspect(to *Record, p *holdfastpb.Period, counts exactCounts)
 			clients = append(clients, r)
 		}
 	}
-	d.deleted.inspect(to, deletionRule.during(counts.keys), p, counts.deletions, clients)
+	d.deleted.inspect(to, p, counts.deletions, clients)
 	expired := float64(byCalls.total(expiries))
-	if r := d.expired.observe(expiryRule, p, expired, expiries); r != nil {
+	if r := d.expired.observe(expiryRule.during(counts.expired), p, expired, expiries); r != nil {
 		keys := ""
 		if most := heaviest(r.rows, byCalls); len(most.Key) > 0 {
 			keys = ", with keys such as " + DescribeKeys(most)
 		}
-		to.update(r.episode(event.Expiries, member, "%.0f leases expired within %s%s", r.total, r.length(), keys))
+		if r.decline.isLoss() {
+			keys += fmt.Sprintf("; %d keys expired", r.decline.deleted)
+		}
+		leases := english.PluralWord(int(r.total+0.5), "lease", "")
+		to.update(r.episode(event.Expiries, member, "%.0f %s expired within %s%s", r.total, leases, r.length(), keys))
 	}
 	if r := d.refused.observe(refusalRule, p, float64(byRefused.total(clients)), clients); r != nil {
 		to.update(r.episode(event.Refused, member,

@@ -18,8 +18,9 @@ type Sampler struct {
 	shift atomic.Int64 // the threshold is 1<<shift
 	mu    struct {
 		sync.Mutex
-		rows []*holdfastpb.ClientLoad
-		kept int // since the last Tick or the last raise of the threshold
+		rows    []*holdfastpb.ClientLoad
+		kept    int // since the last Tick or the last raise of the threshold
+		created creations
 		exactCounts
 	}
 }
@@ -28,7 +29,7 @@ type Sampler struct {
 type exactCounts struct {
 	deletions deletions
 	failures  failures
-	keys      decline
+	expired   decline // of the keys of expired leases
 }
 
 const (

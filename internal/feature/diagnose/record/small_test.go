@@ -56,6 +56,46 @@ func TestDeletionsBySizeOfStore(t *testing.T) {
 	}
 }
 
+// A loss is one event with its own prefix, whatever other programs do before, during and after it.
+func TestLossBesideRoutine(t *testing.T) {
+	for seed := range uint64(40) {
+		virtualtime.Test(t, func(t *testing.T) {
+			random := rand.New(rand.NewPCG(seed, 0))
+			r := start(disk(t))
+			defer r.Close(nil)
+			pass(r, Interval, 0)
+			stored := int64(201)
+			remove := func(prefix string, keys int64) {
+				stored -= keys
+				r.Calls.AddDeletion(machine.Deletion{Deleted: mvcc.Deleted{Keys: keys, Prefix: []byte(prefix)},
+					Revision: 5, Wall: time.Now().UnixNano(), KeysLeft: stored})
+			}
+			lock := func(times int) {
+				for range times {
+					stored++
+					remove("/lock/x", 1)
+				}
+			}
+			for period := range 5 {
+				lock(random.IntN(30))
+				if period == 2 {
+					step := []int64{1, 10, 200}[random.IntN(3)]
+					for range 200 / step {
+						remove("/app/cfg/", step)
+						lock(random.IntN(2))
+					}
+					stored += random.Int64N(2) * 200
+				}
+				lock(random.IntN(30))
+				pass(r, Interval, 0)
+			}
+			if events := storyOf(t, r); len(events) != 1 || events[0].Topic != "/app/cfg/" || events[0].Amount != 200 {
+				t.Errorf("seed %d: the events are %v", seed, events)
+			}
+		})
+	}
+}
+
 // The same load stands out at a quiet member, and not at a busier one.
 func TestLoadByUsualLoad(t *testing.T) {
 	for usual, want := range map[float32]bool{20: true, 3000: false} {
