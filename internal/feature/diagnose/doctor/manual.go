@@ -23,6 +23,10 @@ func (f *facts) findInManual(id string) string {
 		if m.overview == nil || m.network != "tcp" || !m.details.GetServesManual() {
 			continue
 		}
+		// The console is open to other machines only with TLS and users.
+		if open := m.isLoopback() || m.secure && m.overview.AuthEnabled; !open {
+			continue
+		}
 		link := url.URL{Scheme: "http", Host: m.host, Path: "/console/manual/finding/" + id}
 		if m.secure {
 			link.Scheme = "https"

@@ -48,15 +48,19 @@ func TestManualLink(t *testing.T) {
 	for _, x := range []struct {
 		endpoint string
 		serves   bool
+		users    bool
 		want     string
 	}{
-		{"m1:2379", true, "http://m1:2379/console/manual/finding/archive-fails"},
-		{"https://m1:2379", true, "https://m1:2379/console/manual/finding/archive-fails"},
-		{"m1:2379", false, static},
-		{"unix:///run/m1", true, static},
+		{"localhost:2379", true, false, "http://localhost:2379/console/manual/finding/archive-fails"},
+		{"https://m1:2379", true, true, "https://m1:2379/console/manual/finding/archive-fails"},
+		{"https://m1:2379", true, false, static},
+		{"m1:2379", true, true, static},
+		{"localhost:2379", false, false, static},
+		{"unix:///run/m1", true, false, static},
 	} {
 		c := model{{id: 1, running: true}}
 		m := &endpointState{overview: c.overview(c[0])}
+		m.overview.AuthEnabled = x.users
 		m.address, _ = parseEndpoint(x.endpoint, false)
 		m.take(ownReport(m.overview), m.overview)
 		m.details = &holdfastpb.MemberDetails{ServesManual: x.serves}
