@@ -29,6 +29,8 @@ func TestHeaderOnAPhone(t *testing.T) {
 	w.press("Keys")
 	w.sees("secret/")
 	w.until(oneRow + " && document.querySelector('.menu').innerText === 'Keys'")
+	w.goTo("#/load") // a page that is longer than the screen
+	w.until("document.querySelector('.menu').innerText === 'Load' && scrollY === 0")
 }
 
 // The graphs of a new cluster cover minutes, unless the user chooses a period.

@@ -61,7 +61,10 @@ function show() {
   const [page, left] = [make(rest)].flat()
   leave = left ?? (() => {})
   fill(main, page)
-  if (shownPage && shownPage !== name) main.focus()
+  if (shownPage && shownPage !== name) {
+    main.focus({ preventScroll: true }) // a long page would push the header out of view
+    scrollTo(0, 0)
+  }
   shownPage = name
   fill(menu, title).ariaLabel = 'Menu: ' + title
   mark()
