@@ -47,6 +47,9 @@ var synonyms = []struct{ command, words string }{
 	{"use", "use-context switch"},
 }
 
+// noCommands are words for which there is no command, although an unrelated command is spelled like them.
+var noCommands = []string{"stop", "restart", "unlock"}
+
 // DidYouMean names the subcommands of c that word may stand for, as the end of a sentence.
 func DidYouMean(c *cobra.Command, word string) string {
 	meant := Suggestions(c, word)
@@ -73,6 +76,9 @@ func Suggestions(c *cobra.Command, word string, following ...string) []string {
 	}
 	if slices.Contains(names, word) {
 		return []string{word}
+	}
+	if slices.Contains(noCommands, word) {
+		return nil
 	}
 	for _, row := range synonyms {
 		name, _, _ := strings.Cut(row.command, " ")

@@ -33,6 +33,9 @@ func (c *Connector) AccessHint(err error) string {
 		hint += "\nThe name comes from the certificate. If the cluster has no such user, root must add it with " +
 			`"holdfast user add NAME --no-password".`
 	}
+	if c.Spec.Auth != nil && c.Spec.Auth.Token != "" {
+		hint += "\nGive your --auth-jwt-token to each command. It is secret, so it is not shown here."
+	}
 	return hint
 }
 
