@@ -171,7 +171,7 @@ func (f *facts) checkMember(r *findingList, m *endpointState) {
 		}
 	}
 	if !leaderless && f.sourceLost() {
-		r.add("source-silent")
+		r.add("source-silent", reportedReason, f.anyReason("follow-fails"))
 	}
 	explained := leaderless || f.sourceLost() || slices.ContainsFunc(m.alarms, f.isFence)
 	if len(m.unready) > 0 && !explained && (m.fault() == health.None || m.fault().OfLinks()) { // the others are reported
@@ -210,6 +210,16 @@ var failureGauges = map[string]string{
 	"holdfast_archive_failing":      "archive-fails",
 	"holdfast_archive_trial_failed": "archive-untrue",
 	"holdfast_tls_files_unusable":   "tls-files-unusable",
+}
+
+// anyReason returns the first member's reason for a finding, or "" if no member has one.
+func (f *facts) anyReason(id string) string {
+	for _, m := range f.responding() {
+		if reason := m.details.GetReasons()[id]; reason != "" {
+			return reason
+		}
+	}
+	return ""
 }
 
 // checkMetrics reports slow disks and peers, failing features, unsafe settings and backlogs from a member's metrics.

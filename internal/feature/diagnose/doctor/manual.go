@@ -2,6 +2,7 @@ package doctor
 
 import (
 	"fmt"
+	"net"
 	"net/url"
 	"strings"
 
@@ -24,7 +25,8 @@ func (f *facts) findInManual(id string) string {
 			continue
 		}
 		// The console is open to other machines only with TLS and users.
-		if open := m.isLoopback() || m.secure && m.overview.AuthEnabled; !open {
+		local := m.hostname() == "localhost" || net.ParseIP(m.hostname()).IsLoopback()
+		if open := local || m.secure && m.overview.AuthEnabled; !open {
 			continue
 		}
 		link := url.URL{Scheme: "http", Host: m.host, Path: "/console/manual/finding/" + id}

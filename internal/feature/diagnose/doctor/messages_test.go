@@ -54,6 +54,7 @@ func TestManualLink(t *testing.T) {
 		{"localhost:2379", true, false, "http://localhost:2379/console/manual/finding/archive-fails"},
 		{"https://m1:2379", true, true, "https://m1:2379/console/manual/finding/archive-fails"},
 		{"https://m1:2379", true, false, static},
+		{"0.0.0.0:2379", true, false, static},
 		{"m1:2379", true, true, static},
 		{"localhost:2379", false, false, static},
 		{"unix:///run/m1", true, false, static},

@@ -337,6 +337,10 @@ func TestMigrationVerdicts(t *testing.T) {
 	o.Members[0].Unready = []string{"linearizable_read failed: context deadline exceeded"}
 	expect(t, Summarize(o, nil).Findings, "source-silent",
 		"This cluster cannot reach the source that it follows: nothing can be written, and only serializable reads are answered.")
+	o.Members[0].Details.Reasons = map[string]string{"follow-fails": "connection refused"}
+	if v := Summarize(o, nil).Verdict; !strings.Contains(v.Sentence, "The reason: connection refused.") {
+		t.Errorf("the verdict lacks the member's reason: %+v", v)
+	}
 }
 
 // A member that cannot serve refuses the requests of a login, so only its metrics are known.
