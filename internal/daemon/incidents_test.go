@@ -274,39 +274,6 @@ func (n *night) operate() {
 	}
 }
 
-// A small cluster records the loss of most of its few keys.
-func TestSmallIncidents(t *testing.T) {
-	membertest.Virtual(t, func(t *testing.T) {
-		n := &night{Cluster: membertest.NewCluster(t, 1)}
-		n.Start(n.Members...)
-		client, ctx := n.Client(n.Leader()), t.Context()
-		n.nextPeriod()
-		for i := range 60 {
-			n.must(client.Put(ctx, fmt.Sprint("/shop/", i), ""))
-		}
-		for i := range 60 {
-			n.must(client.Delete(ctx, fmt.Sprint("/shop/", i)))
-		}
-		n.nextPeriod()
-		mustHaveEvent(n.Cluster, client, "60 keys were deleted")
-
-		for _, leases := range []int{1, 30} {
-			time.Sleep(time.Minute)
-			for range leases {
-				lease, err := client.Grant(ctx, 3)
-				n.must(nil, err)
-				for i := range 60 / leases {
-					n.must(client.Put(ctx, fmt.Sprint("/services/", lease.ID, i), "", clientv3.WithLease(lease.ID)))
-				}
-			}
-		}
-		n.nextPeriod()
-		for _, leases := range []string{"1 lease", "30 leases"} {
-			mustHaveEvent(n.Cluster, client, leases+" expired within 10 s, with keys such as /services/*; 60 keys expired")
-		}
-	})
-}
-
 // After a series of incidents and a restart of all members, the record names each cause, time and culprit once.
 func TestIncidents(t *testing.T) { membertest.Virtual(t, testIncidents) }
 

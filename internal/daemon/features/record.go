@@ -54,10 +54,18 @@ const staleDeletions = time.Minute
 
 // recordDeletions is called for each applied batch.
 func (s *Set) recordDeletions(p *machine.Pending) {
+	if !s.caughtUp.Load() {
+		return
+	}
+	current := true
 	for _, d := range p.Deletions() {
 		news := time.Since(time.Unix(0, d.Wall)) < staleDeletions || s.core.Node().Status().Leading
-		if s.caughtUp.Load() && news {
+		if news && !d.Expired {
 			s.Record.Calls.AddDeletion(d)
 		}
+		current = current && news
+	}
+	if current {
+		s.Record.Calls.AddChanges(p.Changes().Events, p.Deletions())
 	}
 }

@@ -18,14 +18,6 @@ type burstRule struct {
 	// pause is set if no amount is ever usual. The burst then goes on across pauses of this length. If it lasts
 	// longer than that, a quarter of least is enough.
 	pause time.Duration
-	// decline is set for each period if the amounts are removals. A loss is a burst whatever least says.
-	decline decline
-}
-
-// during returns the rule for a period with this decline.
-func (rule burstRule) during(d decline) burstRule {
-	rule.decline = d
-	return rule
 }
 
 // averagedPeriods is about how many periods make the average.
@@ -45,7 +37,6 @@ type burst struct {
 type run struct {
 	start, until int64
 	total, peak  float64
-	decline      decline
 	rows         []*row
 	large, over  bool
 	usual        bool // the member has not seen anything else, so its amounts go into the average
@@ -92,8 +83,7 @@ func (b *burst) observe(rule burstRule, p *holdfastpb.Period, amount float64, ro
 func (r *run) add(rule burstRule, p *holdfastpb.Period, amount float64, rows []*row) {
 	r.until, r.total, r.peak = p.Point.Time, r.total+amount, max(r.peak, amount)
 	lasting := rule.pause > 0 && r.until-r.start > rule.pause.Milliseconds()
-	r.decline.add(rule.decline)
-	r.large = r.large || r.total >= rule.least || lasting && r.total >= rule.least/4 || r.decline.isLoss()
+	r.large = r.total >= rule.least || lasting && r.total >= rule.least/4
 	for _, one := range rows {
 		if slices.ContainsFunc(rule.by, func(m measure) bool { return *m.of(one) > 0 }) {
 			r.rows = append(r.rows, one)

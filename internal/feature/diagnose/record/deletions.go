@@ -40,7 +40,6 @@ type deletionSum struct {
 	first, last ident.Revision
 	from, until int64 // milliseconds before the first revision and after the last, by the leader's clock
 	revoked     bool
-	decline     decline
 }
 
 func (s *deletionSum) add(other deletionSum) {
@@ -53,7 +52,6 @@ func (s *deletionSum) add(other deletionSum) {
 	s.first, s.last = min(s.first, other.first), max(s.last, other.last)
 	s.from, s.until = min(s.from, other.from), max(s.until, other.until)
 	s.revoked = s.revoked || other.revoked
-	s.decline.add(other.decline)
 }
 
 func (d deletions) add(group string, sum deletionSum) {
@@ -89,14 +87,13 @@ const maxParts = 4
 
 // describeParts names the groups that would each be a burst alone, if there are a few. Kubernetes keeps all keys in one
 // tree, so an accident there may share its burst with a routine job.
-func (d deletions) describeParts() string {
+func (d deletions) describeParts(least float64) string {
 	var parts []string
 	inOrder := func(a, b *deletionSum) int {
 		return cmp.Or(cmp.Compare(a.first, b.first), bytes.Compare(a.prefix, b.prefix))
 	}
 	for _, g := range slices.SortedFunc(maps.Values(d), inOrder) {
-		large := float64(g.keys) >= deletionRule.least || g.decline.isLoss()
-		if prefix := string(wholeSegments(g.prefix)); prefix != "" && large {
+		if prefix := string(wholeSegments(g.prefix)); prefix != "" && float64(g.keys) >= least {
 			parts = append(parts,
 				fmt.Sprintf("%d under %s from revision %d", g.keys, cleanText(prefix, maxNameBytes), g.first))
 		}
@@ -107,21 +104,22 @@ func (d deletions) describeParts() string {
 	return " (" + strings.Join(parts, ", ") + ")"
 }
 
-// AddDeletion counts a command that the member has applied.
-func (s *Sampler) AddDeletion(d machine.Deletion) {
+// groupOf returns the group of a key or a prefix.
+func groupOf(key []byte) string { return grouping{segments: 2}.keyOf(&row{Key: key}).prefix }
+
+func sumOf(d machine.Deletion) deletionSum {
 	at := d.Wall / int64(time.Millisecond)
-	group := grouping{segments: 2}.keyOf(&row{Key: d.Prefix}).prefix
+	return deletionSum{d.Keys, d.Prefix, d.Revision, d.Revision, at - 1, at + 1, d.Revoked}
+}
+
+// AddDeletion counts a client's command that the member has applied.
+func (s *Sampler) AddDeletion(d machine.Deletion) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	decline := s.mu.created.declineOf(d)
-	if d.Expired {
-		s.mu.expired.add(decline)
-		return
-	}
 	if s.mu.deletions == nil {
 		s.mu.deletions = deletions{}
 	}
-	s.mu.deletions.add(group, deletionSum{d.Keys, d.Prefix, d.Revision, d.Revision, at - 1, at + 1, d.Revoked, decline})
+	s.mu.deletions.add(groupOf(d.Prefix), sumOf(d))
 }
 
 // deletionBursts has a burst for each tree, so that two programs which delete at the same time get an event each.
@@ -177,7 +175,7 @@ func (b *deletionBurst) inspect(member string, p *holdfastpb.Period, deleted del
 	if b.run == nil {
 		b.sums, b.start = deletions{}, 0
 	}
-	r := b.observe(deletionRule.during(now.decline), p, float64(now.keys), clients)
+	r := b.observe(deletionRule, p, float64(now.keys), clients)
 	if open := cmp.Or(r, b.run); open != nil && open.until == p.Point.Time {
 		for group, sum := range deleted {
 			b.sums.add(group, *sum)
@@ -186,22 +184,30 @@ func (b *deletionBurst) inspect(member string, p *holdfastpb.Period, deleted del
 	if r == nil {
 		return nil
 	}
-	all, main := b.sums.sums()
+	_, main := b.sums.sums()
 	b.start = cmp.Or(b.start, main.from)
+	e := &recorded{Time: b.start, Kind: string(event.Deletions), Subject: "deletions", Lasts: !r.over}
+	b.sums.describe(e, member, r.rows, deletionRule.least)
+	return e
+}
+
+// describe completes the event of the deletions. clients have made them through member. A part is named if it has at
+// least leastPart keys.
+func (d deletions) describe(e *recorded, member string, clients []*row, leastPart float64) {
+	all, main := d.sums()
 	revisions := fmt.Sprint("revision ", main.first)
 	if main.last > main.first {
 		revisions = fmt.Sprint("revisions ", main.first, " to ", main.last)
 	}
-	e := r.episode(event.Deletions, "deletions", "%d keys were deleted within %s at %s%s",
-		all.keys, lengthOf(main.from, main.until), revisions, b.sums.describeParts())
+	e.Text = fmt.Sprintf("%d keys were deleted within %s at %s%s",
+		all.keys, lengthOf(main.from, main.until), revisions, d.describeParts(leastPart))
 	prefix := string(wholeSegments(main.prefix))
-	e.Time, e.Until, e.Topic, e.Advice = b.start, main.until, prefix, undeleteAdvice(prefix, main)
-	if own := int64(byDeleted.total(r.rows)); own > all.keys/2 {
-		e.Culprit, e.CulpritAmount = blame(r.rows, byDeleted)+" through "+member, own
+	e.Amount, e.Until, e.Topic, e.Advice = all.keys, main.until, prefix, undeleteAdvice(prefix, main)
+	if own := int64(byDeleted.total(clients)); own > all.keys/2 {
+		e.Culprit, e.CulpritAmount = blame(clients, byDeleted)+" through "+member, own
 	} else if own > all.keys/10 {
-		e.Culprit, e.CulpritAmount = ", partly "+describeClient(heaviest(r.rows, byDeleted))+" through "+member, own
+		e.Culprit, e.CulpritAmount = ", partly "+describeClient(heaviest(clients, byDeleted))+" through "+member, own
 	}
-	return e
 }
 
 // undeleteAdvice names the command that brings the keys back. The record escapes bytes that are no text, and the shell

@@ -6,19 +6,18 @@ import (
 	"slices"
 	"time"
 
-	"github.com/dustin/go-humanize/english"
-
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/event"
 	"holdfast/internal/lib/shell"
 )
 
-// detector reports the periods that stand out, so that the events say where to look. It has two rules: burst for
-// amounts in a period, and rise for levels. No decision of the member depends on it.
+// detector reports the periods that stand out, so that the events say where to look. It has three rules: burst for
+// amounts in a period, rise for levels, and loss for the number of keys. No decision of the member depends on it.
 type detector struct {
 	expired, refused, load, latency burst
 
 	deleted deletionBursts
+	lost    lossReport
 	failed  map[Failure]*burst
 	slowest string // describes the peak of the current burst of latency
 
@@ -71,18 +70,15 @@ func (d *detector) inspect(to *Record, p *holdfastpb.Period, counts exactCounts)
 			clients = append(clients, r)
 		}
 	}
-	d.deleted.inspect(to, p, counts.deletions, clients)
 	expired := float64(byCalls.total(expiries))
-	if r := d.expired.observe(expiryRule.during(counts.expired), p, expired, expiries); r != nil {
+	d.lost.inspect(to, counts.lost, clients, int64(expired+0.5))
+	d.deleted.inspect(to, p, counts.deletions, clients)
+	if r := d.expired.observe(expiryRule, p, expired, expiries); r != nil {
 		keys := ""
 		if most := heaviest(r.rows, byCalls); len(most.Key) > 0 {
 			keys = ", with keys such as " + DescribeKeys(most)
 		}
-		if r.decline.isLoss() {
-			keys += fmt.Sprintf("; %d keys expired", r.decline.deleted)
-		}
-		leases := english.PluralWord(int(r.total+0.5), "lease", "")
-		to.update(r.episode(event.Expiries, member, "%.0f %s expired within %s%s", r.total, leases, r.length(), keys))
+		to.update(r.episode(event.Expiries, member, "%.0f leases expired within %s%s", r.total, r.length(), keys))
 	}
 	if r := d.refused.observe(refusalRule, p, float64(byRefused.total(clients)), clients); r != nil {
 		to.update(r.episode(event.Refused, member,

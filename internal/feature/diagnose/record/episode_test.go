@@ -21,7 +21,7 @@ import (
 
 func deleteNow(r *Record, revision int, prefix string, keys int64) {
 	r.Calls.AddDeletion(machine.Deletion{Deleted: mvcc.Deleted{Keys: keys, Prefix: []byte(prefix)},
-		Revision: ident.Revision(revision), Wall: time.Now().UnixNano(), KeysLeft: 1e6})
+		Revision: ident.Revision(revision), Wall: time.Now().UnixNano()})
 }
 
 func storyOf(t *testing.T, records ...*Record) []*recorded {

@@ -18,9 +18,9 @@ type Sampler struct {
 	shift atomic.Int64 // the threshold is 1<<shift
 	mu    struct {
 		sync.Mutex
-		rows    []*holdfastpb.ClientLoad
-		kept    int // since the last Tick or the last raise of the threshold
-		created creations
+		rows []*holdfastpb.ClientLoad
+		kept int // since the last Tick or the last raise of the threshold
+		loss loss
 		exactCounts
 	}
 }
@@ -29,7 +29,7 @@ type Sampler struct {
 type exactCounts struct {
 	deletions deletions
 	failures  failures
-	expired   decline // of the keys of expired leases
+	lost      *lossState
 }
 
 const (
@@ -118,6 +118,7 @@ func (s *Sampler) moveTo(p *holdfastpb.Period) exactCounts {
 	defer s.mu.Unlock()
 	p.Clients = append(p.Clients, s.mu.rows...)
 	counts := s.mu.exactCounts
+	counts.lost = s.mu.loss.endPeriod()
 	s.mu.rows, s.mu.exactCounts = nil, exactCounts{}
 	return counts
 }

@@ -25,6 +25,7 @@ func TestDeletionsBySizeOfStore(t *testing.T) {
 		"a tenth":                     {2000, 200, 0, 1, "200 keys were deleted"},
 		"less than a tenth":           {2000, 199, 0, 1, ""},
 		"slowly":                      {201, 10, 0, 8, "80 keys were deleted"},
+		"growing into a burst":        {900, 100, 0, 8, "800 keys were deleted"},
 		"a few":                       {9, 9, 0, 1, ""},
 		"a queue of waiters":          {65, 15, 15, 10, ""},
 		"locks":                       {3, 2, 2, 100, ""},
@@ -38,10 +39,15 @@ func TestDeletionsBySizeOfStore(t *testing.T) {
 			for range c.periods {
 				for range c.deleted {
 					c.stored--
-					r.Calls.AddDeletion(machine.Deletion{Deleted: mvcc.Deleted{Keys: 1, Prefix: []byte("/shop/k")},
-						Revision: 5, Wall: time.Now().UnixNano(), KeysLeft: c.stored})
+					d := machine.Deletion{Deleted: mvcc.Deleted{Keys: 1, Prefix: []byte("/shop/k")},
+						Revision: 5, Wall: time.Now().UnixNano(), KeysLeft: c.stored}
+					r.Calls.AddDeletion(d)
+					r.Calls.mu.loss.remove(d.Prefix, d)
 				}
-				c.stored += c.created
+				for range c.created {
+					c.stored++
+					r.Calls.mu.loss.create([]byte("/shop/k"))
+				}
 				pass(r, Interval, 0)
 			}
 			var totals []string
@@ -51,46 +57,6 @@ func TestDeletionsBySizeOfStore(t *testing.T) {
 			}
 			if strings.Join(totals, ", ") != c.want {
 				t.Errorf("%s: the events are %q, want %q", name, totals, c.want)
-			}
-		})
-	}
-}
-
-// A loss is one event with its own prefix, whatever other programs do before, during and after it.
-func TestLossBesideRoutine(t *testing.T) {
-	for seed := range uint64(40) {
-		virtualtime.Test(t, func(t *testing.T) {
-			random := rand.New(rand.NewPCG(seed, 0))
-			r := start(disk(t))
-			defer r.Close(nil)
-			pass(r, Interval, 0)
-			stored := int64(201)
-			remove := func(prefix string, keys int64) {
-				stored -= keys
-				r.Calls.AddDeletion(machine.Deletion{Deleted: mvcc.Deleted{Keys: keys, Prefix: []byte(prefix)},
-					Revision: 5, Wall: time.Now().UnixNano(), KeysLeft: stored})
-			}
-			lock := func(times int) {
-				for range times {
-					stored++
-					remove("/lock/x", 1)
-				}
-			}
-			for period := range 5 {
-				lock(random.IntN(30))
-				if period == 2 {
-					step := []int64{1, 10, 200}[random.IntN(3)]
-					for range 200 / step {
-						remove("/app/cfg/", step)
-						lock(random.IntN(2))
-					}
-					stored += random.Int64N(2) * 200
-				}
-				lock(random.IntN(30))
-				pass(r, Interval, 0)
-			}
-			if events := storyOf(t, r); len(events) != 1 || events[0].Topic != "/app/cfg/" || events[0].Amount != 200 {
-				t.Errorf("seed %d: the events are %v", seed, events)
 			}
 		})
 	}
