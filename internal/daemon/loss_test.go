@@ -2,7 +2,6 @@ package daemon_test
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"regexp"
 	"testing"
 	"time"
@@ -61,9 +60,16 @@ func (s *smallStore) lose(way string) string {
 		lease = s.grant(20)
 	}
 	s.fill(lease)
-	s.work(rand.IntN(12))
+	s.work((len(s.routine) + len(way)) % 12) // the cases begin at different moments of a period
 	switch way {
 	case "not":
+		return "^$"
+	case "renamed":
+		ops := []clientv3.Op{clientv3.OpDelete("/app/cfg/", clientv3.WithPrefix())}
+		for i := range 60 {
+			ops = append(ops, clientv3.OpPut(fmt.Sprint("/new/", i), ""))
+		}
+		s.must(s.client.Txn(ctx).Then(ops...).Commit())
 		return "^$"
 	case "expired":
 		s.work(22)
@@ -88,7 +94,7 @@ func (s *smallStore) lose(way string) string {
 // The routine alone is no incident.
 func TestLossBesideRoutine(t *testing.T) {
 	for _, routine := range []string{"none", "lock", "near lock", "many locks", "sessions"} {
-		for _, way := range []string{"not", "at once", "slowly", "written again", "revoked", "expired"} {
+		for _, way := range []string{"not", "renamed", "at once", "slowly", "written again", "revoked", "expired"} {
 			t.Run(routine+"/"+way, func(t *testing.T) {
 				membertest.Virtual(t, func(t *testing.T) {
 					n := &night{Cluster: membertest.NewCluster(t, 1, "--heartbeat-interval=100", "--election-timeout=1000")}

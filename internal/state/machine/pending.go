@@ -352,7 +352,8 @@ type Deletion struct {
 	Wall     int64 // as in RevisionTime
 	Revoked  bool  // it has revoked their lease
 	Expired  bool  // their leases have expired; Prefix is then empty
-	KeysLeft int64 // in the whole store
+
+	KeysBefore, KeysLeft int64 // in the whole store
 }
 
 // Deletions returns those of the batch, in order. The next Begin reuses the slice.

@@ -29,7 +29,7 @@ type Sampler struct {
 type exactCounts struct {
 	deletions deletions
 	failures  failures
-	lost      *lossState
+	lost      lossState
 }
 
 const (

@@ -3,6 +3,7 @@ package record
 import (
 	"errors"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -40,14 +41,11 @@ func TestDeletionsBySizeOfStore(t *testing.T) {
 				for range c.deleted {
 					c.stored--
 					d := machine.Deletion{Deleted: mvcc.Deleted{Keys: 1, Prefix: []byte("/shop/k")},
-						Revision: 5, Wall: time.Now().UnixNano(), KeysLeft: c.stored}
+						Revision: 5, Wall: time.Now().UnixNano(), KeysBefore: c.stored + 1, KeysLeft: c.stored}
 					r.Calls.AddDeletion(d)
-					r.Calls.mu.loss.remove(d.Prefix, d)
+					r.Calls.AddChanges(nil, []machine.Deletion{d})
 				}
-				for range c.created {
-					c.stored++
-					r.Calls.mu.loss.create([]byte("/shop/k"))
-				}
+				c.stored += c.created
 				pass(r, Interval, 0)
 			}
 			var totals []string
@@ -59,6 +57,44 @@ func TestDeletionsBySizeOfStore(t *testing.T) {
 				t.Errorf("%s: the events are %q, want %q", name, totals, c.want)
 			}
 		})
+	}
+}
+
+// Programs that lose keys at about the same time get an event each, whether they reach a burst or not.
+func TestLossesOfTwoPrograms(t *testing.T) {
+	for _, keys := range [][2]int64{{200, 200}, {200, 600}, {600, 200}, {600, 600}} {
+		for _, apart := range []bool{false, true} {
+			for _, expires := range []bool{false, true} {
+				virtualtime.Test(t, func(t *testing.T) {
+					r := start(disk(t))
+					defer r.Close(nil)
+					pass(r, Interval, 0)
+					stored, want := int64(1500), map[string]int64{"/a/": keys[0], "/b/": keys[1]}
+					remove := func(prefix string, keys int64) {
+						d := machine.Deletion{Deleted: mvcc.Deleted{Keys: keys, Prefix: []byte(prefix)}, Revision: 5,
+							Wall: time.Now().UnixNano(), Expired: prefix == "", KeysBefore: stored, KeysLeft: stored - keys}
+						if stored -= keys; !d.Expired {
+							r.Calls.AddDeletion(d)
+						}
+						r.Calls.AddChanges(nil, []machine.Deletion{d})
+					}
+					if expires {
+						remove("", 250) // a follower does not report it
+					}
+					if remove("/a/", keys[0]); apart {
+						pass(r, Interval, 0)
+					}
+					remove("/b/", keys[1])
+					pass(r, Interval, 0)
+					pass(r, Interval, 0)
+					events := storyOf(t, r)
+					wrong := func(e *recorded) bool { return e.Amount != want[e.Topic] || e.Lasts }
+					if len(events) != 2 || events[0].Topic == events[1].Topic || slices.ContainsFunc(events, wrong) {
+						t.Errorf("%v keys, apart: %v, expiry: %v: the events are %v", keys, apart, expires, events)
+					}
+				})
+			}
+		}
 	}
 }
 
