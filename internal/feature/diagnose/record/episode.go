@@ -107,7 +107,7 @@ func mergeEpisodes(events []*recorded) []*recorded {
 		}
 		if e.Amount > first.Amount {
 			first.Amount, first.Text, first.Advice = e.Amount, e.Text, e.Advice
-			first.Until, first.Lasts = e.Until, e.Lasts
+			first.Until, first.Lasts, first.Topic = e.Until, e.Lasts, e.Topic
 		}
 		if e.CulpritAmount > first.CulpritAmount {
 			first.Member, first.Culprit, first.CulpritAmount = e.Member, e.Culprit, e.CulpritAmount

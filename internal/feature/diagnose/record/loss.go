@@ -19,6 +19,7 @@ type loss struct {
 	// A deletion that only takes back a creation in its group is routine. The others say which keys were lost.
 	created map[string]int64
 	lost    map[lossPart]deletions
+	grew    map[lossPart]bool // in this period
 }
 
 // A lossPart is what one burst would count: the clients' deletions in one tree, or all expired keys.
@@ -74,7 +75,7 @@ func (s *Sampler) AddChanges(events []mvcc.Event, commands []machine.Deletion) {
 func (l *loss) measure(command machine.Deletion) {
 	if keys := command.KeysBefore; l.began == 0 || keys > l.before && !l.isLarge(l.before-l.lowest) {
 		*l = loss{began: command.Revision, before: keys, lowest: keys,
-			created: map[string]int64{}, lost: map[lossPart]deletions{}}
+			created: map[string]int64{}, lost: map[lossPart]deletions{}, grew: map[lossPart]bool{}}
 	}
 	if command.KeysLeft < l.lowest {
 		l.lowest, l.fell = command.KeysLeft, true
@@ -114,6 +115,7 @@ func (l *loss) remove(command machine.Deletion, some mvcc.Deleted) {
 		l.lost[part] = deletions{}
 	}
 	l.lost[part].add(group, sum)
+	l.grew[part] = true
 }
 
 // lossState is a loss at the end of a period.
@@ -129,6 +131,14 @@ func (l *loss) endPeriod() lossState {
 	if l.isLarge(l.before - l.lowest) {
 		state.large = l.largeParts()
 	}
+	// Another tree may keep the loss open. A stray deletion must not become the start of a later accident meanwhile.
+	for part := range l.lost {
+		reported := state.large[part] != nil || state.large[lossPart{expired: part.expired}] != nil
+		if !reported && !l.grew[part] {
+			delete(l.lost, part)
+		}
+	}
+	clear(l.grew)
 	if !l.fell {
 		*l = loss{}
 	}

@@ -13,7 +13,9 @@ import (
 )
 
 // lossReport records an episode for each large part of a loss. The episode has the kind and the subject that a burst
-// of the same keys has, so readers get one event if the part grows into a burst.
+// of the same keys has, so mergeEpisodes gives readers one event if the part grows into a burst. That event must be the
+// burst's, which counts every key. So the episode has a lower amount than any burst. It also begins a millisecond
+// earlier, because it would otherwise be a version of the burst's episode.
 type lossReport struct {
 	began    ident.Revision // of the loss
 	deleters []*row
@@ -43,6 +45,7 @@ func (r *lossReport) inspect(to *Record, l lossState, clients []*row, leases int
 		case !part.expired && float64(e.Amount) >= deletionRule.least:
 			continue // so many keys are a burst, or usual
 		}
+		e.Amount = min(e.Amount, int64(deletionRule.least)-1)
 		r.open[part] = e
 	}
 	for _, e := range r.open {
@@ -56,12 +59,12 @@ func (r *lossReport) describe(member string, part lossPart, lost deletions) *rec
 	all, main := lost.sums()
 	prefix := wholeSegments(main.prefix)
 	if part.expired {
-		return &recorded{Time: main.from, Until: main.until, Kind: string(event.Expiries), Subject: member,
+		return &recorded{Time: main.from - 1, Until: main.until, Kind: string(event.Expiries), Subject: member,
 			Text: fmt.Sprintf("%d keys expired with their leases within %s, mostly %s",
 				all.keys, lengthOf(main.from, main.until), DescribeKeys(&row{Key: prefix, Below: true}))}
 	}
 	subject := strings.TrimSuffix("deletions "+part.tree, " ")
-	e := &recorded{Time: main.from, Kind: string(event.Deletions), Subject: subject}
+	e := &recorded{Time: main.from - 1, Kind: string(event.Deletions), Subject: subject}
 	clients := slices.DeleteFunc(slices.Clone(r.deleters), func(c *row) bool {
 		return !bytes.HasPrefix(c.Key, prefix) && !bytes.HasPrefix(prefix, c.Key)
 	})

@@ -98,6 +98,35 @@ func TestLossesOfTwoPrograms(t *testing.T) {
 	}
 }
 
+// The advice for a loss goes back to its first deletion, and not to a stray one. A burst's event replaces the loss's.
+func TestLossAfterStrayDeletion(t *testing.T) {
+	for more, want := range map[int64]string{1: "101 keys", 550: "650 keys"} {
+		virtualtime.Test(t, func(t *testing.T) {
+			r := start(disk(t))
+			defer r.Close(nil)
+			pass(r, Interval, 0)
+			d := machine.Deletion{KeysLeft: 700}
+			remove := func(prefix string, keys int64) {
+				d = machine.Deletion{Deleted: mvcc.Deleted{Keys: keys, Prefix: []byte(prefix)}, Revision: d.Revision + 1,
+					Wall: time.Now().UnixNano(), KeysBefore: d.KeysLeft, KeysLeft: d.KeysLeft - keys}
+				r.Calls.AddDeletion(d)
+				r.Calls.AddChanges(nil, []machine.Deletion{d})
+				pass(r, Interval, 0)
+			}
+			remove("/app/", 1)
+			remove("/jobs/", 1)
+			remove("/app/", 100)
+			r.Calls.mu.loss.created["/app/"] = more / 2 // only the burst counts keys that were created meanwhile
+			remove("/app/", more)
+			pass(r, Interval, 0)
+			events := storyOf(t, r)
+			if len(events) != 1 || !strings.HasPrefix(events[0].Text, want) || !strings.Contains(events[0].Text, "--at=2 ") {
+				t.Errorf("want %s from revision 3: %v", want, events)
+			}
+		})
+	}
+}
+
 // The same load stands out at a quiet member, and not at a busier one.
 func TestLoadByUsualLoad(t *testing.T) {
 	for usual, want := range map[float32]bool{20: true, 3000: false} {
