@@ -79,6 +79,9 @@ func (s *smallStore) lose(way string) string {
 	case "slowly":
 		for i := range 60 {
 			s.must(s.client.Delete(ctx, fmt.Sprint("/app/cfg/", i)))
+			if i%20 == 10 { // a new neighbour does not make up for a lost key
+				s.must(s.client.Put(ctx, fmt.Sprint("/app/cfg/new", i), ""))
+			}
 			s.work(1)
 		}
 	default:

@@ -54,13 +54,16 @@ func (s *Sampler) AddChanges(events []mvcc.Event, commands []machine.Deletion) {
 		l.measure(command)
 		unlisted := command // a batch with many megabytes does not list all its events
 		for len(events) > 0 && events[0].Revision <= command.Revision {
-			if e := &events[0]; e.Deleted {
-				l.remove(command, mvcc.Deleted{Keys: 1, Prefix: e.Row.Key()})
-				unlisted.Keys--
-			} else {
-				l.put(e.Row)
-			}
+			e := &events[0]
 			events = events[1:]
+			if !e.Deleted {
+				l.put(e.Row)
+				continue
+			}
+			unlisted.Keys--
+			if !l.takesBack(e) {
+				l.remove(command, mvcc.Deleted{Keys: 1, Prefix: e.Row.Key()})
+			}
 		}
 		if unlisted.Keys > 0 {
 			l.remove(command, unlisted.Deleted)
@@ -94,18 +97,27 @@ func (l *loss) put(version mvcc.Row) {
 
 func shortened(key []byte) []byte { return key[:min(len(key), maxKeyBytes)] }
 
+// takesBack reports whether a deletion takes back a creation, and then forgets that creation. A key from before the
+// loss never does, or the advice would miss the first keys of an accident.
+func (l *loss) takesBack(deletion *mvcc.Event) bool {
+	if deletion.Previous < l.began {
+		return false
+	}
+	group := groupOf(shortened(deletion.Row.Key()))
+	created := l.created[group]
+	if created > 1 {
+		l.created[group]--
+	} else {
+		delete(l.created, group)
+	}
+	return created > 0
+}
+
 // remove counts some of the keys that a command has deleted.
 func (l *loss) remove(command machine.Deletion, some mvcc.Deleted) {
 	sum := sumOf(command)
-	sum.prefix = shortened(some.Prefix)
+	sum.keys, sum.prefix = some.Keys, shortened(some.Prefix)
 	group := groupOf(sum.prefix)
-	if sum.keys = some.Keys - l.created[group]; sum.keys < 0 {
-		l.created[group] -= some.Keys
-		return
-	}
-	if delete(l.created, group); sum.keys == 0 {
-		return
-	}
 	part := lossPart{treeOf(group), command.Expired}
 	spansTrees := len(command.Prefix) < len(part.tree) // an expiry has no prefix
 	if spansTrees || l.lost[part] == nil && len(l.lost) >= maxDeletionSums {

@@ -110,13 +110,13 @@ func TestLossAfterStrayDeletion(t *testing.T) {
 				d = machine.Deletion{Deleted: mvcc.Deleted{Keys: keys, Prefix: []byte(prefix)}, Revision: d.Revision + 1,
 					Wall: time.Now().UnixNano(), KeysBefore: d.KeysLeft, KeysLeft: d.KeysLeft - keys}
 				r.Calls.AddDeletion(d)
+				d.Keys = min(d.Keys, 100) // only the burst counts keys that were created meanwhile
 				r.Calls.AddChanges(nil, []machine.Deletion{d})
 				pass(r, Interval, 0)
 			}
 			remove("/app/", 1)
 			remove("/jobs/", 1)
 			remove("/app/", 100)
-			r.Calls.mu.loss.created["/app/"] = more / 2 // only the burst counts keys that were created meanwhile
 			remove("/app/", more)
 			pass(r, Interval, 0)
 			events := storyOf(t, r)
