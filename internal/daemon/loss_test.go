@@ -100,7 +100,8 @@ func TestLossBesideRoutine(t *testing.T) {
 		for _, way := range []string{"not", "renamed", "at once", "slowly", "written again", "revoked", "expired"} {
 			t.Run(routine+"/"+way, func(t *testing.T) {
 				membertest.Virtual(t, func(t *testing.T) {
-					n := &night{Cluster: membertest.NewCluster(t, 1, "--heartbeat-interval=100", "--election-timeout=1000")}
+					c := membertest.NewCluster(t, 1, "--heartbeat-interval=100", "--election-timeout=1000")
+					n := &night{Cluster: c}
 					n.Start(n.Members...)
 					s := &smallStore{night: n, client: n.Client(n.Leader()), routine: routine}
 					s.work(30)

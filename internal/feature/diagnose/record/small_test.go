@@ -72,7 +72,8 @@ func TestLossesOfTwoPrograms(t *testing.T) {
 					stored, want := int64(1500), map[string]int64{"/a/": keys[0], "/b/": keys[1]}
 					remove := func(prefix string, keys int64) {
 						d := machine.Deletion{Deleted: mvcc.Deleted{Keys: keys, Prefix: []byte(prefix)}, Revision: 5,
-							Wall: time.Now().UnixNano(), Expired: prefix == "", KeysBefore: stored, KeysLeft: stored - keys}
+							Wall: time.Now().UnixNano(), Expired: prefix == "",
+							KeysBefore: stored, KeysLeft: stored - keys}
 						if stored -= keys; !d.Expired {
 							r.Calls.AddDeletion(d)
 						}
@@ -107,8 +108,9 @@ func TestLossAfterStrayDeletion(t *testing.T) {
 			pass(r, Interval, 0)
 			d := machine.Deletion{KeysLeft: 700}
 			remove := func(prefix string, keys int64) {
-				d = machine.Deletion{Deleted: mvcc.Deleted{Keys: keys, Prefix: []byte(prefix)}, Revision: d.Revision + 1,
-					Wall: time.Now().UnixNano(), KeysBefore: d.KeysLeft, KeysLeft: d.KeysLeft - keys}
+				d = machine.Deletion{Deleted: mvcc.Deleted{Keys: keys, Prefix: []byte(prefix)},
+					Revision: d.Revision + 1, Wall: time.Now().UnixNano(),
+					KeysBefore: d.KeysLeft, KeysLeft: d.KeysLeft - keys}
 				r.Calls.AddDeletion(d)
 				d.Keys = min(d.Keys, 100) // only the burst counts keys that were created meanwhile
 				r.Calls.AddChanges(nil, []machine.Deletion{d})
@@ -120,7 +122,8 @@ func TestLossAfterStrayDeletion(t *testing.T) {
 			remove("/app/", more)
 			pass(r, Interval, 0)
 			events := storyOf(t, r)
-			if len(events) != 1 || !strings.HasPrefix(events[0].Text, want) || !strings.Contains(events[0].Text, "--at=2 ") {
+			if len(events) != 1 || !strings.HasPrefix(events[0].Text, want) ||
+				!strings.Contains(events[0].Text, "--at=2 ") {
 				t.Errorf("want %s from revision 3: %v", want, events)
 			}
 		})
