@@ -4,6 +4,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
+scripts/packages.sh e2fsprogs xfsprogs btrfs-progs
 export HOLDFAST_EVERY_BYTE=1 HOLDFAST_POWER_CUTS=2000 HOLDFAST_FAILURES=500 HOLDFAST_DAMAGE=50 HOLDFAST_ALL_ENCRYPTED=1
 export HOLDFAST_WRITE_BACKS=40
 tests='Crash|PowerCut|Fail|Damage|Flip|Torn|Corrupt|Full|Missing|Witness|Adopted|Stall|Encrypted|SameState|AgreesWithModel'

@@ -129,6 +129,10 @@ func crashAtSpills(t *testing.T, entries [][]byte, want []string, commands uint6
 
 	taken, canceled := 0, 0
 	for n, m := range moments {
+		// A short command has too few changes for the later points, and an unflushed spill has none.
+		if canceled == 0 && cancelOpen(t, m.fs, mo, 1) {
+			canceled++
+		}
 		if n%3 == 0 && cancelOpen(t, m.fs, mo, 1+n*manyKeys/len(moments)) {
 			canceled++
 		}
