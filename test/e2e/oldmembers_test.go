@@ -18,7 +18,6 @@ func TestCommandsAgainstReleaseIntegration(t *testing.T) {
 		t.Skip("it needs the binary of a release; make upgrade runs it")
 	}
 	u := newUpgradable(t)
-	u.versions(0)
 	compared := 0
 	for _, line := range []string{
 		"put /a/b c", "get /a/ --prefix", "ls /a/", "du", "find b", "history /a/b", "export /a/",
