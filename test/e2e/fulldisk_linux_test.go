@@ -119,7 +119,7 @@ func TestFullDiskOfASmallerMemberIntegration(t *testing.T) {
 			}
 			// Until merges have compressed their tables, the keys and their log take 3.3 times the reserve.
 			c.leave(2, 4*c.reserve)
-			// The other member stays away. A full leader keeps no log for it, and its disk has no room for a snapshot.
+			// The other member stays away. A full leader keeps little log, and its disk has no room for a snapshot.
 			c.takeAway(other)
 			c.must(small.Start())
 			c.must(small.Ready(within(t)))

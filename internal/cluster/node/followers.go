@@ -73,12 +73,17 @@ func (k followerProgress) update(f Follower, near bool, now time.Duration) progr
 	return p
 }
 
+// fullDiskLogDivisor shortens the log that a full disk keeps for other members. Their disks are usually full too, so a
+// member that has missed a few entries has no room for a snapshot. With the default sizes the result is one segment,
+// for which the disk reserve has room.
+const fullDiskLogDivisor = 16
+
 // truncateIndex returns the index up to which the log may be truncated. It is at most durable, which the
 // store has flushed. Below that it keeps CatchUpEntries and what followers that make progress still need,
-// within a limit in bytes. While disk space is short, nothing is kept for other members.
+// within a limit in bytes.
 func (k *flusher) truncateIndex(seen followerProgress, durable ident.Index) ident.Index {
 	log := k.replica.Log()
-	if k.shared.status.Load().SoleVoter || k.space.Verdict().DiskFull {
+	if k.shared.status.Load().SoleVoter {
 		return durable
 	}
 	through, last, most := durable, log.LastIndex(), k.keepLogBytes
@@ -109,6 +114,9 @@ func (k *flusher) truncateIndex(seen followerProgress, durable ident.Index) iden
 		case f.Active:
 			through = min(through, f.Match)
 		}
+	}
+	if k.space.Verdict().DiskFull {
+		most = min(most, k.keepLogBytes/fullDiskLogDivisor)
 	}
 	// Limit the kept log: find the lowest index from which on it fits into the bound.
 	through = min(through, durable)

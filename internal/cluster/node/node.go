@@ -109,7 +109,7 @@ type Config struct {
 	// In a cluster of several, the log is kept for members that lag or come back, even if this member no longer needs
 	// it. What is kept: the newest Settings.CatchUpEntries; what a responding follower still lacks; and what a follower
 	// will lack when the snapshot that is being sent to it has arrived. The following bounds apply.
-	KeepLogBytes int64         // 0 means 256 MiB
+	KeepLogBytes int64         // 0 means 256 MiB; a full disk keeps less
 	KeepLogTime  time.Duration // since the follower last made progress; 0 means 30 minutes
 
 	// Sweeping is called when the deletion of compacted versions begins. The function that it

@@ -44,9 +44,9 @@ func (m *Core) postponeMerge(missing uint64, closing <-chan struct{}) {
 }
 
 // fit sets the sizes that are still 0, in proportion to the disk space that stays free. When that
-// reserve is reached, writes are refused. It then still has space for three things: a quarter of it
-// for the log before the store is flushed, the memtables (there may be six), and a quarter for a
-// compaction into the first level. Disks of 2 GiB or more get the largest files.
+// reserve is reached, writes are refused. It then still has space for four things: a quarter of it
+// for the log before the store is flushed, a segment of log for other members, the memtables (there may be six), and a
+// quarter for a compaction into the first level. Disks of 2 GiB or more get the largest files.
 func (s *Sizes) fit(reserve uint64) {
 	s.SegmentBytes = cmp.Or(s.SegmentBytes, int64(reserve/16))
 	s.MemTableBytes = cmp.Or(s.MemTableBytes, reserve/16)

@@ -1,0 +1,54 @@
+package node_test
+
+import (
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"holdfast/internal/cluster/node"
+	"holdfast/internal/cluster/node/nodetest"
+)
+
+// Members with full disks keep a short log. A member that has missed little then needs no snapshot, for which its own
+// disk has no room. They keep no more than that, however much the member has missed.
+func TestFullDisksKeepAShortLog(t *testing.T) {
+	const reserve, shortLog = 64 << 20, 16 << 10
+	for name, missed := range map[string]int{"a few entries": 10, "many entries": 100} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				var free atomic.Uint64
+				free.Store(10 * reserve)
+				_, all := seatsOn(t, 3, func(c *node.Config) {
+					nodetest.DefaultTicks(c)
+					c.FlushLogEntries, c.Settings.CatchUpEntries = 1, 5000
+					c.KeepLogBytes, c.MinFreeBytes = 16*shortLog, reserve
+				}, func(s *seat) vfs.FS { return measured{s.Disk, &free} })
+				first := leader(t, all)
+				away := others(all, first)[0]
+				check(t, away.Stop())
+				for i := range missed {
+					write(t, first, fmt.Sprint(i), strings.Repeat("x", 1000))
+				}
+				free.Store(reserve - 1)
+				time.Sleep(time.Minute)
+				if first.CheckSpace(1) == nil {
+					t.Fatal("the leader's disk is not full")
+				}
+				for _, m := range others(all, away) {
+					if kept := m.Log.SizeSince(0); kept < 10_000 || kept > shortLog {
+						t.Errorf("member %v keeps %d bytes of log", m.ID.Member, kept)
+					}
+				}
+				if missed*1000 < shortLog {
+					away.Start()
+					want := first.KV().Revision()
+					until(t, "the member has caught up", func() bool { return away.KV().Revision() == want })
+				}
+			})
+		})
+	}
+}
