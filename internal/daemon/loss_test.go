@@ -90,7 +90,7 @@ func (s *smallStore) lose(way string) string {
 			s.fill(lease)
 		}
 	}
-	return `^6[01] keys were deleted .*, mostly \w+ of /app/cfg/\* .* --prefix /app/cfg/\n$`
+	return `^6[01] keys were deleted .*, mostly \w+ of /app/cfg/\* .* --at=\d+ --prefix /app/cfg/\n$`
 }
 
 // Each way to lose most keys of a small store is one incident with the right prefix, beside each kind of routine.

@@ -320,8 +320,7 @@ func spanOf(first, last []byte) *command.Interval {
 
 // noteDeletion adds the command that has just ended to the batch's Deletions, if it has deleted keys.
 func (p *Pending) noteDeletion(kind command.Kind, changed bool, keysBefore int64) {
-	d := Deletion{Revoked: kind == command.KindLeaseRevoke, Expired: kind == command.KindLeaseExpire}
-	d.KeysBefore = keysBefore
+	d := Deletion{Expired: kind == command.KindLeaseExpire, KeysBefore: keysBefore}
 	d.KeysLeft, _ = p.writer.Live()
 	switch {
 	case d.Expired:

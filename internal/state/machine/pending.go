@@ -350,7 +350,6 @@ type Deletion struct {
 	mvcc.Deleted
 	Revision ident.Revision
 	Wall     int64 // as in RevisionTime
-	Revoked  bool  // it has revoked their lease
 	Expired  bool  // their leases have expired; Prefix is then empty
 
 	KeysBefore, KeysLeft int64 // in the whole store

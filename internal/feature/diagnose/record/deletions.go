@@ -39,7 +39,6 @@ type deletionSum struct {
 	prefix      []byte
 	first, last ident.Revision
 	from, until int64 // milliseconds before the first revision and after the last, by the leader's clock
-	revoked     bool
 }
 
 func (s *deletionSum) add(other deletionSum) {
@@ -51,7 +50,6 @@ func (s *deletionSum) add(other deletionSum) {
 	s.prefix = s.prefix[:codec.SharedPrefixLen(s.prefix, other.prefix)]
 	s.first, s.last = min(s.first, other.first), max(s.last, other.last)
 	s.from, s.until = min(s.from, other.from), max(s.until, other.until)
-	s.revoked = s.revoked || other.revoked
 }
 
 func (d deletions) add(group string, sum deletionSum) {
@@ -109,7 +107,7 @@ func groupOf(key []byte) string { return grouping{segments: 2}.keyOf(&row{Key: k
 
 func sumOf(d machine.Deletion) deletionSum {
 	at := d.Wall / int64(time.Millisecond)
-	return deletionSum{d.Keys, d.Prefix, d.Revision, d.Revision, at - 1, at + 1, d.Revoked}
+	return deletionSum{d.Keys, d.Prefix, d.Revision, d.Revision, at - 1, at + 1}
 }
 
 // AddDeletion counts a client's command that the member has applied.
@@ -212,15 +210,15 @@ func (d deletions) describe(e *recorded, member string, clients []*row, leastPar
 
 // undeleteAdvice names the command that brings the keys back. The record escapes bytes that are no text, and the shell
 // would not read them back. So the prefix ends before the first of them.
+//
+// The command never has --without-lease, because a restored key of a lock would hold that lock for ever. undelete
+// itself lists the keys whose lease has ended, and names the flag.
 func undeleteAdvice(prefix string, sum deletionSum) string {
 	for shell.Text(prefix) != prefix {
 		prefix = prefix[:len(prefix)-1]
 	}
-	words := []string{"holdfast", "undelete", fmt.Sprint("--at=", sum.first-1)}
-	if sum.revoked {
-		words = append(words, "--without-lease")
-	}
-	if words = append(words, "--prefix"); strings.HasPrefix(prefix, "-") {
+	words := []string{"holdfast", "undelete", fmt.Sprint("--at=", sum.first-1), "--prefix"}
+	if strings.HasPrefix(prefix, "-") {
 		words = append(words, "--")
 	}
 	return "to bring them back: " + shell.Command(append(words, prefix)...)
