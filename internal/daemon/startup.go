@@ -75,7 +75,7 @@ func (s *startup) describe() string {
 		return doing
 	}
 	status := n.Status()
-	if cause := n.Snapshots.MissingRoom(); cause != "" && status.Applied == 0 {
+	if cause := n.Snapshots.MissingRoom(status.Applied > 0); cause != "" {
 		return doctor.WaitsForRoom + cause
 	}
 	if a, ok := n.Snapshots.Progress(); ok {

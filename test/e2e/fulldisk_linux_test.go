@@ -133,6 +133,42 @@ func TestFullDiskOfASmallerMemberIntegration(t *testing.T) {
 	}
 }
 
+// TestNoRoomForASnapshotIntegration restarts a member that needs a snapshot, and has no room for it. status must name
+// the member and the reason, and must not count on the member for writes. With room, the member must catch up.
+func TestNoRoomForASnapshotIntegration(t *testing.T) {
+	c := startOnVolumes(t, fullDiskCase{"ext4", 3}, false, "--snapshot-catchup-entries=1")
+	other, small := c.Members[1], c.Members[2]
+	statusSays := func(text string) {
+		c.until("status says "+text, func(context.Context) error {
+			if r := run(t, "status", "--endpoints="+c.Members[0].ClientURL()); !strings.Contains(r.Stdout, text) {
+				return errors.New(r.Stdout + r.Stderr)
+			}
+			return nil
+		})
+	}
+	c.takeAway(small)
+	keys := newKeyLedger(c)
+	keys.keyBytes, keys.valueBytes = 16, 100_000
+	for range 2 * c.reserve / 150_000 { // about twice the reserve
+		keys.write(2)
+	}
+	for _, m := range c.Members[:2] {
+		c.until("truncate the log", func(context.Context) error {
+			if first, _ := filepath.Glob(filepath.Join(m.Dir, "log", "0000000000000001.log")); len(first) > 0 {
+				return fmt.Errorf("%s still exists", first)
+			}
+			return nil
+		})
+	}
+	c.leave(2, c.reserve*3/2)
+	c.must(small.Start())
+	statusSays(small.Name + " cannot serve: there is no room on the disk for the snapshot")
+	c.takeAway(other)
+	statusSays("nothing can be written")
+	c.leave(2, 6*c.reserve)
+	keys.verify()
+}
+
 // volumeCluster is a cluster whose members each have a file system of their own.
 type volumeCluster struct {
 	*launch.Cluster

@@ -249,13 +249,13 @@ func (in *Incoming) failIfNewer(err error) {
 	}
 }
 
-// MissingRoom says why the disk keeps a member without data from receiving it, or is empty.
-func (r *Receiver) MissingRoom() string {
+// MissingRoom says why the disk keeps the member from receiving the cluster's data, or is empty.
+func (r *Receiver) MissingRoom(hasData bool) string {
 	if refusal := r.noRoom.Load(); refusal != nil {
 		return (*refusal).Error()
 	}
-	// A full member takes no entries, so it may not even be offered a snapshot.
-	if v := r.c.Space(); v.DiskFull {
+	// A full member takes no entries, so it may not even be offered a snapshot. One with data may need none.
+	if v := r.c.Space(); v.DiskFull && !hasData {
 		return v.Reason()
 	}
 	return ""

@@ -40,7 +40,7 @@ func checkAll(f *facts) *findingList {
 	f.checkBackups(r)
 	f.checkPeerLists(r, members)
 	f.checkCopies(r)
-	f.checkNewcomers(r)
+	f.checkRoomToStart(r)
 	for _, m := range members {
 		f.checkOwnState(r, m)
 		f.checkCrashes(r, m)

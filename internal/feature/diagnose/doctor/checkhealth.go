@@ -77,7 +77,7 @@ func (f *facts) writesStall() bool {
 	stalls := func(id ident.MemberID) bool {
 		at := f.stateOf(uint64(id))
 		stalling := []health.Fault{health.LogStalled, health.LoopStalled, health.DiskFull}
-		return at != nil && slices.Contains(stalling, at.fault())
+		return at != nil && slices.Contains(stalling, at.fault()) || f.missingRoom(uint64(id)) != ""
 	}
 	works := func(id ident.MemberID) bool { return f.isUp(id) && !stalls(id) }
 	voters := f.voters()

@@ -28,11 +28,22 @@ var peerListConditions = []Condition{
 // member has no report, so clients match this text, and it must not change.
 const WaitsForRoom = "waiting for disk space: "
 
-// checkNewcomers reports the members that are admitted, but have no room for the data.
-func (f *facts) checkNewcomers(r *findingList) {
+// missingRoom returns why the disk of a starting member cannot take the cluster's data, or "".
+func (f *facts) missingRoom(id uint64) string {
+	report, _ := f.reportOf(id)
+	_, cause, _ := strings.Cut(report.GetError(), WaitsForRoom)
+	return cause
+}
+
+// checkRoomToStart reports the starting members that have no room for the data. That is an error for a voter that has
+// served before, because the quorum counts on it.
+func (f *facts) checkRoomToStart(r *findingList) {
 	for _, member := range f.members {
-		report, _ := f.reportOf(member.ID)
-		if _, cause, waits := strings.Cut(report.GetError(), WaitsForRoom); waits {
+		switch cause := f.missingRoom(member.ID); {
+		case cause == "":
+		case !member.IsLearner && len(member.ClientURLs) > 0:
+			r.add("member-stalled", "name", nameOf(member), "reason", cause)
+		default:
 			r.add("newcomer-disk-full", "urls", strings.Join(member.PeerURLs, ","), "cause", cause)
 		}
 	}

@@ -150,7 +150,7 @@ func (f *facts) describeVotes() string {
 	}
 	text := fmt.Sprintf("No answer from %s; %d of %d voting members are up.", enumerate(missing), running, voters)
 	switch {
-	case !f.hasQuorum():
+	case !f.hasQuorum() || f.writesStall():
 		return text
 	case spare <= 0:
 		return text + " The cluster has a quorum, and loses it with the next failure."

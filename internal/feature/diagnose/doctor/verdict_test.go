@@ -183,6 +183,15 @@ func TestVerdictOfOverview(t *testing.T) {
 		"an odd name":         {func(o *overview) { lose(o, 1); o.Members[1].Member.Name = "a\x1b[2J; rm" }, Degraded, "member replace $'", "\x1b"},
 		"an older release":    {func(o *overview) { lose(o, 1); o.Members[1].Connected, o.Members[1].Older = true, true }, Healthy, "All 3", "holdfast"},
 		"a slow report":       {func(o *overview) { lose(o, 1); o.Members[1].Connected = true }, Warnings, "All 3", "replace"},
+		"no room for a snapshot": {func(o *overview) {
+			lose(o, 1)
+			o.Members[1].Connected, o.Members[1].Error = true, WaitsForRoom+"5 free"
+		}, Degraded, "m2 cannot serve: 5 free", "nothing can be written"},
+		"no room for a snapshot, and another member lost": {func(o *overview) {
+			lose(o, 1)
+			lose(o, 2)
+			o.Members[1].Connected, o.Members[1].Error = true, WaitsForRoom+"5 free"
+		}, Unavailable, "nothing can be written", "has a quorum"},
 		"a learner that catches up": {func(o *overview) {
 			s := statusOf(o.Members[1])
 			s.IsLearner = true
