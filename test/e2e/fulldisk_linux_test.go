@@ -367,7 +367,8 @@ func (c *volumeCluster) startWithRoomAskedFor(i int) {
 		return
 	}
 	if m.Running() {
-		c.t.Fatalf("the start hangs: %v", err)
+		_ = m.End(syscall.SIGQUIT) // writes the stacks into the member's log, which a failed test keeps
+		c.t.Fatalf("the start hangs with %d bytes free: %v", c.free(i), err)
 	}
 	asked := c.roomAskedFor(m)
 	c.t.Logf("%s has %d bytes free, and asks for %d", m, c.free(i), asked)
