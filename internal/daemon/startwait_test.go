@@ -29,7 +29,8 @@ func randomText(length int) string {
 }
 
 // interruptedDeletion returns the disk of a member whose power was cut late in a deletion of all its keys. To take that
-// back, the next start must write more than its memtables hold.
+// back, the next start must write more than its memtables hold. The keys are few and long, because under the race
+// detector Pebble records a stack for each read of a table.
 func interruptedDeletion(t *testing.T) *vfs.MemFS {
 	t.Helper()
 	fs := vfs.NewCrashableMem()
@@ -41,8 +42,8 @@ func interruptedDeletion(t *testing.T) *vfs.MemFS {
 	c := testClient(t, m.ClientEndpoints()[0])
 	for range 200 {
 		var puts []clientv3.Op
-		for range 100 {
-			puts = append(puts, clientv3.OpPut("many/"+randomText(200), "x"))
+		for range 10 {
+			puts = append(puts, clientv3.OpPut("many/"+randomText(2000), "x"))
 		}
 		if _, err := c.Txn(within(t)).Then(puts...).Commit(); err != nil {
 			t.Fatal(err)
@@ -66,12 +67,14 @@ func TestStartDoesNotWaitForEver(t *testing.T) {
 	// tablesMeet returns a copy of that disk on which each write to a table calls do.
 	tablesMeet := func(do func() error) (*vfs.MemFS, daemon.Options) {
 		fs := interrupted.CrashClone(vfs.CrashCloneCfg{})
-		return fs, inMemory(errorfs.Wrap(fs, errorfs.InjectorFunc(func(op errorfs.Op) error {
+		o := inMemory(errorfs.Wrap(fs, errorfs.InjectorFunc(func(op errorfs.Op) error {
 			if op.Kind == errorfs.OpFileWrite && store.IsDataFile(op.Path) {
 				return do()
 			}
 			return nil
 		})))
+		o.Sizes.LevelBytes = 2 << 20 // the start then takes the deletion back in several batches
+		return fs, o
 	}
 	checkDeleted := func(t *testing.T, m *daemon.Member) {
 		t.Helper()
