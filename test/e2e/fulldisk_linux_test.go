@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -69,8 +70,8 @@ func TestFullDiskStopsNoMemberIntegration(t *testing.T) {
 }
 
 // TestFullDiskAfterOthersTookItIntegration checks the second guarantee. Another program takes the space, and a client
-// deletes all keys. A member must then serve or exit with the error, also at its next starts, and obey SIGTERM. It
-// must serve with the room that it has asked for.
+// deletes all keys. A member must then serve or say how much room it needs, also at its next starts, and obey SIGTERM.
+// It must continue with the room that it has asked for.
 func TestFullDiskAfterOthersTookItIntegration(t *testing.T) {
 	runFullDiskCases(t, []fullDiskCase{{"ext4", 1}}, func(c *volumeCluster) {
 		keys := newKeyLedger(c)
@@ -354,13 +355,36 @@ func (c *volumeCluster) roomAskedFor(m *launch.Member) int64 {
 	return int64(bytes)
 }
 
-// startWithRoomAskedFor starts a member, which must answer or exit. After an exit, it must answer with the room for
-// which it has asked.
+// postponedMerge matches the warning of a member that waits for room to merge its tables.
+var postponedMerge = regexp.MustCompile(`a merge of the store's tables needs more disk space.*"missing-bytes":([0-9]+)`)
+
+// roomAwaited returns the bytes that are missing by the last such warning in a log, or 0 without a warning.
+func (c *volumeCluster) roomAwaited(log string) int64 {
+	c.t.Helper()
+	warnings := postponedMerge.FindAllStringSubmatch(log, -1)
+	if len(warnings) == 0 {
+		return 0
+	}
+	bytes, err := strconv.ParseInt(warnings[len(warnings)-1][1], 10, 64)
+	c.must(err)
+	return bytes
+}
+
+// startWithRoomAskedFor starts a member, which must answer, wait for room, or exit. A member that waits gets the bytes
+// that its log names, and must then answer or exit. After an exit, it must answer with the room for which it has asked.
 func (c *volumeCluster) startWithRoomAskedFor(i int) {
 	c.t.Helper()
 	m := c.Members[i]
+	earlierLog := len(m.Log())
 	c.must(m.Start())
 	err := m.Ready(within(c.t), clientv3.WithSerializable())
+	if missing := c.roomAwaited(m.Log()[earlierLog:]); err != nil && m.Running() && missing > 0 {
+		c.t.Logf("%s has %d bytes free, and waits for %d more", m, c.free(i), missing)
+		c.must(m.Signal(syscall.SIGSTOP)) // leave frees the whole volume for a moment
+		c.leave(i, c.free(i)+missing)
+		c.must(m.Signal(syscall.SIGCONT))
+		err = m.Ready(within(c.t), clientv3.WithSerializable())
+	}
 	if err == nil {
 		c.t.Logf("%s serves with %d bytes free", m, c.free(i))
 		c.leave(i, c.room[i]) // it may still lack the room for entries of the others
