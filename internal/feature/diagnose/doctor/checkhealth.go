@@ -34,7 +34,7 @@ func (m *endpointState) cannotServe() bool {
 func (f *facts) checkFault(r *findingList, m *endpointState) {
 	if fault := m.fault(); fault == health.DiskFull {
 		free := int64(m.metrics.value("holdfast_disk_free_bytes"))
-		r.add("member-disk-full", "name", f.nameAt(m), "free", shell.Size(free))
+		r.add("member-disk-full", "name", f.nameAt(m), "space", shell.Size(free)+" free")
 	} else if m.cannotServe() {
 		r.add("member-stalled", "name", f.nameAt(m), "reason", health.State{Fault: fault}.Reason())
 	}

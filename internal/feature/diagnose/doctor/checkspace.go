@@ -69,7 +69,7 @@ const adviceMemberDiskFull = "Free space on the disk of its data directory and o
 	"If the disk cannot grow, delete keys and compact while the others have a quorum. " +
 	"Then replace this member by an empty one, because it applies no deletions."
 
-const adviceRoomToDelete = "A large deletion can stop the member until you free {missing} on its disk, " +
+const adviceRoomToDelete = "A large deletion can stop the member {member} until you free {missing} on its disk, " +
 	"or enlarge it. If you cannot, delete in small parts, and compact after each."
 
 // checkDeletions reports a disk that has no room to delete all keys, and the leases that wait for that room.
@@ -78,7 +78,7 @@ func (f *facts) checkDeletions(r *findingList, m *endpointState) {
 		r.add("expiry-postponed", "leases", shell.Count(leases, "expired lease"))
 	}
 	if v := m.space(false); v.Uncovered > 0 {
-		r.add("no-room-to-delete", "endpoint", m.endpoint, "missing", sizeAtLeast(v.Uncovered))
+		r.add("no-room-to-delete", "member", f.nameAt(m), "missing", sizeAtLeast(v.Uncovered))
 	}
 }
 

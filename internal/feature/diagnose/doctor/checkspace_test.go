@@ -74,7 +74,7 @@ func TestNoRoomToDelete(t *testing.T) {
 	o.Members[0].Metrics = "holdfast_space_uncovered_bytes 7310000\nholdfast_leases_postponed 2\n"
 	found := Summarize(o, nil).Findings
 	expect(t, found, "no-room-to-delete",
-		"The disk of "+o.Members[0].Member.ClientUrls[0]+" has no room to delete all keys: free 7.4 MB there.")
+		"The disk of the member m1 has no room to delete all keys: free 7.4 MB there.")
 	expect(t, found, "expiry-postponed",
 		"The end of 2 expired leases is postponed: a member's disk has no room to delete the keys.")
 }

@@ -42,7 +42,7 @@ func (f *facts) checkRoomToStart(r *findingList) {
 		switch cause := f.missingRoom(member.ID); {
 		case cause == "":
 		case !member.IsLearner && len(member.ClientURLs) > 0:
-			r.add("member-stalled", "name", nameOf(member), "reason", cause)
+			r.add("member-disk-full", "name", nameOf(member), "space", cause)
 		default:
 			r.add("newcomer-disk-full", "urls", strings.Join(member.PeerURLs, ","), "cause", cause)
 		}

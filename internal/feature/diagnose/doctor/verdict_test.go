@@ -186,12 +186,17 @@ func TestVerdictOfOverview(t *testing.T) {
 		"no room for a snapshot": {func(o *overview) {
 			lose(o, 1)
 			o.Members[1].Connected, o.Members[1].Error = true, WaitsForRoom+"5 free"
-		}, Degraded, "m2 cannot serve: 5 free", "nothing can be written"},
+		}, Degraded, "m2 has run out of space or inodes (5 free)", "nothing can be written"},
 		"no room for a snapshot, and another member lost": {func(o *overview) {
 			lose(o, 1)
 			lose(o, 2)
 			o.Members[1].Connected, o.Members[1].Error = true, WaitsForRoom+"5 free"
 		}, Unavailable, "nothing can be written", "has a quorum"},
+		"the advice when writes depend on a member without room": {func(o *overview) {
+			lose(o, 1)
+			lose(o, 2)
+			o.Members[1].Connected, o.Members[1].Error = true, WaitsForRoom+"5 free"
+		}, Unavailable, "If other members are down, start them", "when the stall ends"},
 		"a learner that catches up": {func(o *overview) {
 			s := statusOf(o.Members[1])
 			s.IsLearner = true
