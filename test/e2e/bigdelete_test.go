@@ -122,9 +122,12 @@ func killDuringDelete(t *testing.T, s *servertest.Server, c *clientv3.Client, ke
 	// The server applies its log before it opens the port, so the content is final here.
 	r, err := c.Get(within(t), "many/", clientv3.WithPrefix(), clientv3.WithCountOnly())
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("count after the restart: %v", err)
 	}
-	t.Logf("killed after %v: %d keys, revision %d to %d; the restart took %v", after, r.Count, before.Header.Revision, r.Header.Revision, restarted.Round(time.Millisecond))
+	counted := time.Since(began) - restarted
+	t.Logf("killed after %v: %d keys, revision %d to %d; the restart took %v, and the count %v",
+		after, r.Count, before.Header.Revision, r.Header.Revision,
+		restarted.Round(time.Millisecond), counted.Round(time.Millisecond))
 	switch {
 	case r.Count != 0 && r.Count != int64(keys):
 		t.Fatalf("killed after %v, %d of %d keys are left", after, r.Count, keys)
