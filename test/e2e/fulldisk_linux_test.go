@@ -163,7 +163,7 @@ func TestNoRoomForASnapshotIntegration(t *testing.T) {
 	}
 	c.leave(2, c.reserve*3/2)
 	c.must(small.Start())
-	statusSays(small.Name + " cannot serve: there is no room on the disk for the snapshot")
+	statusSays(small.Name + " has run out of space or inodes (there is no room on the disk for the snapshot")
 	c.takeAway(other)
 	statusSays("nothing can be written")
 	c.leave(2, 6*c.reserve)
