@@ -61,6 +61,7 @@ func fillAndRestart(ctx context.Context, c *launch.Cluster, keys int) error {
 	if _, err := load.FillUp(keys).Run(ctx, c.Members[0]); err != nil {
 		return err
 	}
+	launch.AllowFirstScan(ctx)
 	for _, v := range c.Members {
 		if err := v.Stop(syscall.SIGTERM); err != nil {
 			return err

@@ -171,6 +171,7 @@ func suffer(t *testing.T, c *Cluster, f Fault) {
 	check(t, c.LeaderFirst(t.Context()))
 	hit := c.Members[f.Hits]
 	if f.ColdStore {
+		AllowFirstScan(t.Context())
 		check(t, hit.Stop(syscall.SIGTERM))
 		check(t, c.Start(t.Context()))
 	}
