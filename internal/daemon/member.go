@@ -323,8 +323,7 @@ func (m *Member) openCore(ctx context.Context, o Options) (err error) {
 	m.node = m.core.Node()
 	m.features.StartRecord(server.Version)
 	m.startup.setNode(m.node)
-	m.node.Peers.ExpectCalls(peerCalls...)
-	m.node.Peers.HandleCall(callReport, m.startup.refuseReport)
+	m.node.Peers.ExpectCalls(m.startup.describe, peerCalls...)
 	metric.Collect(m.registry, m.reportMetrics)
 	m.logIgnoredBootstrapFlags()
 	return nil

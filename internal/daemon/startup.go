@@ -96,12 +96,6 @@ func (s *startup) describe() string {
 	return fmt.Sprintf("waiting for the leader, member %v, to confirm that this member is up to date", status.Leader)
 }
 
-// refuseReport answers the other members' requests for a report until the member serves. All releases find the text of
-// node.ErrStarting in the answer.
-func (s *startup) refuseReport(context.Context, string, []byte) ([]byte, error) {
-	return nil, fmt.Errorf("%w: %s", node.ErrStarting, s.describe())
-}
-
 func mebibytes(n uint64) string { return fmt.Sprintf("%.1f MiB", float64(n)/(1<<20)) }
 
 // checkStuck returns an error if the node has stalled, or if a local step of

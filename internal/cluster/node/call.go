@@ -23,9 +23,12 @@ type CallHandler func(ctx context.Context, argument string, request []byte) ([]b
 func (p *Peers) HandleCall(name string, h CallHandler) { p.callHandlers.Store(name, h) }
 
 // ExpectCalls names peer calls that the layers above the node may handle later. Until then they are answered with
-// ErrStarting, so that the member that asks does not take this one for an older release.
-func (p *Peers) ExpectCalls(names ...string) {
-	starting := func(context.Context, string, []byte) ([]byte, error) { return nil, ErrStarting }
+// ErrStarting, so that the member that asks does not take this one for an older release. awaited adds what the start
+// waits for. All releases look for the text of ErrStarting inside the answer.
+func (p *Peers) ExpectCalls(awaited func() string, names ...string) {
+	starting := func(context.Context, string, []byte) ([]byte, error) {
+		return nil, fmt.Errorf("%w: %s", ErrStarting, awaited())
+	}
 	for _, name := range names {
 		p.callHandlers.LoadOrStore(name, CallHandler(starting))
 	}
