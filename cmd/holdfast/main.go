@@ -67,7 +67,7 @@ func run(args []string) int {
 	err := root.Execute()
 	if err != nil && strings.HasPrefix(err.Error(), "unknown command") {
 		message, _, _ := strings.Cut(err.Error(), "\n") // the following lines are cobra's suggestions
-		if near := cmdline.Suggestions(root, rest[0], rest[1:]...); len(near) > 0 {
+		if near := cmdline.Suggestions(root, rest[0], connect.WithoutLeadingFlags(rest[1:])...); len(near) > 0 {
 			message += ", did you mean " + strings.Join(near, " or ") + "?"
 		}
 		fmt.Fprintf(os.Stderr, "holdfast: %s (\"holdfast --help\" lists the commands)\n", message)

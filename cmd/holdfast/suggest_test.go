@@ -1,10 +1,12 @@
 package main
 
 import (
+	"os/exec"
 	"strings"
 	"testing"
 
 	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/testkit/servertest"
 )
 
 // The words of other tools, and typos, lead to one command.
@@ -22,6 +24,19 @@ func TestSuggestions(t *testing.T) {
 		parent, words, _ := root.Find(strings.Fields(line))
 		if got := strings.Join(cmdline.Suggestions(parent, words[0], words[1:]...), " or "); got != want {
 			t.Errorf("%q leads to %q, want %q", line, got, want)
+		}
+	}
+}
+
+// The client's flags may stand anywhere among the words.
+func TestSuggestionAmongFlags(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it only runs the binary")
+	}
+	for _, line := range []string{"-w json kv delete a", "kv --debug delete a", "--command-timeout=1s delete a"} {
+		out, err := exec.CommandContext(t.Context(), servertest.Binary(t), strings.Fields(line)...).CombinedOutput()
+		if err == nil || !strings.Contains(string(out), "did you mean del?") {
+			t.Errorf("%q ends with %v: %s", line, err, out)
 		}
 	}
 }

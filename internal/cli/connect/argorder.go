@@ -10,21 +10,28 @@ import (
 // CommandFirst moves the client's flags that precede the command to the position after it, because the root command has
 // other flags. etcdctl allows both positions. ok is false unless args begin with flags of the client and then a word.
 func CommandFirst(args []string) (ordered []string, ok bool) {
+	rest := WithoutLeadingFlags(args)
+	flags := args[:len(args)-len(rest)]
+	if len(flags) == 0 || len(rest) == 0 || strings.HasPrefix(rest[0], "-") {
+		return nil, false
+	}
+	return slices.Concat(rest[:1], flags, rest[1:]), true
+}
+
+// WithoutLeadingFlags returns args from the first one that is neither a flag of the client nor the value of one.
+func WithoutLeadingFlags(args []string) []string {
 	flags := ClientFlags()
 	n := 0
 	for n < len(args) && strings.HasPrefix(args[n], "-") {
 		f, hasValue := lookupFlag(flags, args[n])
 		if f == nil {
-			return nil, false
+			break
 		}
 		if n++; !hasValue && f.NoOptDefVal == "" {
 			n++ // the flag's value
 		}
 	}
-	if n == 0 || n >= len(args) {
-		return nil, false
-	}
-	return slices.Concat(args[n:n+1], args[:n], args[n+1:]), true
+	return args[min(n, len(args)):]
 }
 
 // lookupFlag returns the flag that an argument such as --name=value or -w
