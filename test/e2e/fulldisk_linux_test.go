@@ -164,10 +164,35 @@ func TestNoRoomForASnapshotIntegration(t *testing.T) {
 	c.leave(2, c.reserve*3/2)
 	c.must(small.Start())
 	statusSays(small.Name + " has run out of space or inodes (there is no room on the disk for the snapshot")
+	r := run(t, "member", "repair", small.Name, "--endpoints="+other.ClientURL())
+	if !strings.Contains(r.Stderr, "there is no room on the disk") {
+		t.Errorf("member repair does not say what the member waits for: %s%s", r.Stdout, r.Stderr)
+	}
+	c.checkPaceOfSnapshots()
 	c.takeAway(other)
 	statusSays("nothing can be written")
 	c.leave(2, 6*c.reserve)
 	keys.verify()
+}
+
+// checkPaceOfSnapshots waits for three more failed snapshots of one member. A second must lie between each two.
+func (c *volumeCluster) checkPaceOfSnapshots() {
+	failures := func(m *launch.Member) int { return strings.Count(m.Log(), "a snapshot did not reach a member") }
+	began, before := time.Now(), map[*launch.Member]int{}
+	for _, m := range c.Members {
+		before[m] = failures(m)
+	}
+	c.until("the leader offers the snapshot again", func(context.Context) error {
+		for _, m := range c.Members {
+			if failures(m) >= before[m]+4 { // the first may have been on its way to the log
+				return nil
+			}
+		}
+		return errors.New("too few offers")
+	})
+	if took := time.Since(began); took < 2*time.Second {
+		c.t.Errorf("three snapshots have failed within %v", took)
+	}
 }
 
 // volumeCluster is a cluster whose members each have a file system of their own.

@@ -178,7 +178,7 @@ func (n *Node) initWritePath() {
 func (n *Node) initPeers() {
 	n.Peers = Peers{
 		env: n.env, replica: n.Replica, transport: n.Transport, monitor: &n.monitor, snapshots: n.Snapshots,
-		loop: &n.loop, fail: n.Fail,
+		sender: n.sender, loop: &n.loop, fail: n.Fail,
 		transferCalls: map[string]func(ident.MemberID, []byte) ([]byte, error){
 			transfer.CallSnapshot: n.sender.AnswerFetch, transfer.CallPieces: n.Snapshots.AnswerPieces,
 		},

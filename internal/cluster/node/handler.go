@@ -47,6 +47,7 @@ func (p *Peers) SnapshotSent(id ident.MemberID, err error) {
 	if err != nil {
 		p.logger.Warn("a snapshot did not reach a member; will send it again",
 			zap.Stringer("member", id), zap.Error(err))
+		p.sender.Failed(id)
 	}
 	p.loop.run(func(l *loopState) error {
 		l.replica.SnapshotSent(id, err == nil)

@@ -21,6 +21,7 @@ type Peers struct {
 	transport Transport
 	monitor   *monitor
 	snapshots *transfer.Receiver
+	sender    *transfer.Sender
 	loop      *loopInput
 	fail      func(error) // Node.Fail
 

@@ -33,7 +33,6 @@ type Limits struct {
 	DialTimeout time.Duration
 	// MinBackoff and MaxBackoff are the shortest and the longest pause after all URLs of a peer have failed; 50 ms and
 	// 1 s. RefusedBackoff is the pause after the peer has refused this member; 3 s. All vary randomly by half.
-	// The pause after a snapshot that has failed grows from MinBackoff to RefusedBackoff.
 	MinBackoff, MaxBackoff, RefusedBackoff time.Duration
 	// ReverseDialAfter is how long this member tries the URLs of a peer that is connected to it. Then
 	// the peer is asked to open this member's connections too; 1 s. DirectRetryInterval is the pause

@@ -28,7 +28,6 @@ type peer struct {
 	reverse      reverseConns
 	foreign      atomic.Bool // the last attempt to connect has reached another cluster or founding
 	sending      atomic.Bool // a snapshot is being sent
-	sendPause    *backoff    // after a snapshot that has failed; belongs to the goroutine that has set sending
 	arrived      byteCount   // bytes read from its latest data connection
 	unlisted     bool        // connected, but not named by SetPeers; guarded by Transport.mu
 
@@ -59,7 +58,6 @@ type peer struct {
 func (t *Transport) newPeer(id ident.MemberID, urls []string, unlisted bool) *peer {
 	p := &peer{t: t, id: id, metrics: newPeerMetrics(t.self, id), unlisted: unlisted}
 	p.ctx, p.cancel = context.WithCancel(t.ctx)
-	p.sendPause = newBackoff(t.limits.MinBackoff, t.limits.RefusedBackoff)
 	p.mu.urls, p.mu.lastSeen = slices.Clone(urls), time.Now()
 	p.reverse.wanted, p.reverse.opening = map[Class]chan dialResult{}, map[Class]bool{}
 	p.reverse.used = map[Class]net.Conn{}

@@ -9,7 +9,6 @@ import (
 	"math/rand/v2"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -404,53 +403,6 @@ func testSnapshotEnds(t *testing.T) {
 		left.mu.Lock()
 		defer left.mu.Unlock()
 		return len(left.mu.aborted) == 1 && strings.Contains(left.mu.aborted[0].Error(), "the view has expired")
-	})
-}
-
-// A receiver that keeps refusing snapshots gets few offers. A snapshot that arrives makes the next pause short again.
-func TestSnapshotRefusalsSlowTheSender(t *testing.T) {
-	memnet.Virtual(t, func(t *testing.T) {
-		const least, most = 50 * time.Millisecond, 3 * time.Second
-		var hasRoom atomic.Bool
-		write := func(uint64) error {
-			if !hasRoom.Load() {
-				return errors.New("no space left")
-			}
-			return nil
-		}
-		a := start(t, 1, limited(func(l *Limits) { l.MinBackoff, l.RefusedBackoff = least, most }))
-		b := start(t, 2, func(_ *Config, m *member) {
-			m.onSnapshot = func(ident.MemberID, *raftpb.Message, uint64) (Sink, error) {
-				return &sink{onWrite: write}, nil
-			}
-		})
-		acquaint(a, b)
-
-		// send returns the time between the release of a snapshot and the report of its result.
-		send := func() time.Duration {
-			sent := len(a.snapshotsSent())
-			src := newSource(2, uint64(sent+1), 3, 10)
-			a.SendSnapshot(src)
-			<-src.closed
-			released := time.Now()
-			eventually(t, "the result is reported", func() bool { return len(a.snapshotsSent()) > sent })
-			if err := a.snapshotsSent()[sent]; (err == nil) != hasRoom.Load() {
-				t.Fatalf("the receiver has room: %v, and the result is: %v", hasRoom.Load(), err)
-			}
-			return time.Since(released)
-		}
-		for range 2 {
-			hasRoom.Store(false)
-			for refusal := range 10 {
-				if pause, want := send(), min(least<<refusal, most); pause < want/2 || pause > 2*want {
-					t.Errorf("the pause after refusal %d is %v, want about %v", refusal+1, pause, want)
-				}
-			}
-			hasRoom.Store(true)
-			if pause := send(); pause >= least/2 {
-				t.Errorf("a snapshot that has arrived is reported after %v", pause)
-			}
-		}
 	})
 }
 

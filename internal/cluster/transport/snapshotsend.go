@@ -20,7 +20,6 @@ import (
 
 // SendSnapshot sends a snapshot to the member in its message, and then closes the snapshot. It returns at once.
 // Handler.SnapshotSent is called at the end of the transfer, with ErrBusy if another transfer to the member is running.
-// A failure is reported after a pause, because raft then asks for the next snapshot within a heartbeat.
 // After Close, the snapshot is closed and SnapshotSent is not called.
 func (t *Transport) SendSnapshot(src Source) {
 	to := ident.MemberID(src.Message().GetTo())
@@ -32,26 +31,23 @@ func (t *Transport) SendSnapshot(src Source) {
 		return
 	}
 	t.work.Go(func() {
-		pause, err := t.sendSnapshot(p, src)
+		err := t.sendSnapshot(p, src)
 		if closeErr := src.Close(); closeErr != nil {
 			t.log.Warn("closing a snapshot that was sent failed", zap.Stringer("peer-id", to), zap.Error(closeErr))
 		}
-		// The snapshot is closed, so the pause pins no data and delays no other transfer.
-		throttle.Sleep(t.ctx, pause)
 		if t.ctx.Err() == nil {
 			t.handler.SnapshotSent(to, err)
 		}
 	})
 }
 
-// sendSnapshot sends one snapshot at a time to a peer, and records the result in metrics and the log. The pause that
-// it returns grows with each transfer to the peer that fails in a row.
-func (t *Transport) sendSnapshot(p *peer, src Source) (pause time.Duration, _ error) {
+// sendSnapshot sends one snapshot at a time to a peer, and records the result in metrics and the log.
+func (t *Transport) sendSnapshot(p *peer, src Source) error {
 	if p == nil {
-		return 0, fmt.Errorf("send a snapshot: %w", ErrUnknownPeer)
+		return fmt.Errorf("send a snapshot: %w", ErrUnknownPeer)
 	}
 	if p.sending.Swap(true) {
-		return 0, fmt.Errorf("send a snapshot to member %v: another one is on its way: %w", p.id, ErrBusy)
+		return fmt.Errorf("send a snapshot to member %v: another one is on its way: %w", p.id, ErrBusy)
 	}
 	defer p.sending.Store(false)
 	p.metrics.snapshotsSending.WithLabelValues().Inc()
@@ -63,14 +59,13 @@ func (t *Transport) sendSnapshot(p *peer, src Source) (pause time.Duration, _ er
 	if err != nil {
 		p.metrics.snapshotsUnsent.WithLabelValues().Inc()
 		t.log.Warn("a snapshot could not be sent", zap.Stringer("peer-id", p.id), zap.Uint64("snapshot", src.ID()), zap.Error(err))
-		return p.sendPause.next(), fmt.Errorf("send a snapshot to member %v: %w", p.id, err)
+		return fmt.Errorf("send a snapshot to member %v: %w", p.id, err)
 	}
-	p.sendPause.reset()
 	p.metrics.snapshotsSent.WithLabelValues().Inc()
 	p.metrics.snapshotSendSeconds.WithLabelValues().Observe(took.Seconds())
 	t.log.Info("a snapshot was sent", zap.Stringer("peer-id", p.id), zap.Uint64("snapshot", src.ID()),
 		zap.Int("chunks", len(s.chunks)), zap.Duration("took", took))
-	return 0, nil
+	return nil
 }
 
 // snapshotSender is the transfer of one snapshot, over one or more connections.

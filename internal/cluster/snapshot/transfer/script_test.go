@@ -43,6 +43,7 @@ import (
 //	refetch                               begins a Refetch
 //	hold NAME, release NAME               a reader of its store
 //	request to=N, sent to=N               raft asks for a snapshot; the transport has finished one
+//	failed to=N, fetch to=N               the transport has given one up; member N asks the leader for one
 //	observer id=N, wrong                  facts of the sender, which sends two snapshots at a time
 //	wait seconds=N, stop
 func TestScripts(t *testing.T) { script.Run(t, newScene) }
@@ -199,9 +200,16 @@ func (s *scene) Do(c script.Command) {
 		in.Machine.DB().Leave()
 	case "request":
 		s.sender.Request(&raftpb.Message{Type: raftpb.MsgSnap.Enum(), From: new(uint64(1)), To: new(uint64(to))})
-	case "sent":
+	case "sent", "failed":
 		s.check(s.sending[to].Close())
 		delete(s.sending, to)
+		if c.Verb == "failed" {
+			s.sender.Failed(to)
+		}
+	case "fetch":
+		s.raft.Leading = true
+		_, err := s.sender.AnswerFetch(to, binary.BigEndian.AppendUint64([]byte{callSnapshotVersion}, 1))
+		s.check(err)
 	case "observer":
 		s.observers = append(s.observers, ident.MemberID(c.Int("id")))
 	case "wrong":

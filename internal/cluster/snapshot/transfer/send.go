@@ -48,6 +48,7 @@ type Sender struct {
 	mu struct {
 		sync.Mutex
 		sending map[ident.MemberID]*outgoingSnapshot // at most one for each member
+		retryAt map[ident.MemberID]time.Duration     // see Failed
 		closed  bool
 	}
 }
@@ -56,11 +57,23 @@ type Sender struct {
 func NewSender(c SenderConfig) *Sender {
 	s := &Sender{c: c, wanted: mailbox.New[*raftpb.Message]()}
 	s.mu.sending = make(map[ident.MemberID]*outgoingSnapshot)
+	s.mu.retryAt = make(map[ident.MemberID]time.Duration)
 	return s
 }
 
 // Request has the snapshot sent that raft asks for with m. It does not block.
 func (s *Sender) Request(m *raftpb.Message) { s.wanted.Put(m) }
+
+// retryPause is the time from a failed transfer to the next one that raft gets for that member. raft asks at every
+// heartbeat, and both members log each attempt, possibly to a full disk.
+const retryPause = time.Second
+
+// Failed begins the retryPause for a member. Call it before raft learns of the failure.
+func (s *Sender) Failed(to ident.MemberID) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.mu.retryAt[to] = s.c.Clock.Now() + retryPause
+}
 
 // outgoingSnapshot is a snapshot that is being sent. It is a transport.Source.
 type outgoingSnapshot struct {
@@ -118,6 +131,8 @@ func (s *Sender) take(m *raftpb.Message, id uint64) (*outgoingSnapshot, error) {
 		return nil, fmt.Errorf("the state of this member is not sent to others: %w", nodeerror.ErrCorrupt)
 	case s.mu.sending[to] != nil:
 		return nil, fmt.Errorf("%w: one is already being sent to that member", nodeerror.ErrTooManyRequests)
+	case id == 0 && s.c.Clock.Now() < s.mu.retryAt[to]: // a member that asks by itself sets its own pace
+		return nil, fmt.Errorf("%w: the last one to that member has just failed", nodeerror.ErrTooManyRequests)
 	case s.countedAgainst(to) >= s.c.MaxSending:
 		return nil, fmt.Errorf("%w: the limit of concurrent snapshots is reached", nodeerror.ErrTooManyRequests)
 	}
