@@ -17,7 +17,7 @@ import (
 // checkAll derives the findings from the facts, which the endpoints have answered. It sends no requests. In this file,
 // r.add takes the id of a finding, and then pairs of a placeholder and its text.
 func checkAll(f *facts) *findingList {
-	r := &findingList{connectionFlags: f.connectionFlags}
+	r := &findingList{connectionFlags: f.connectionFlags, names: f.namesByEndpoint()}
 	for _, m := range f.endpoints {
 		if m.diverged() {
 			r.add("diverged", "name", f.nameAt(m)) // that explains whatever else fails there

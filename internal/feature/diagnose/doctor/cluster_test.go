@@ -92,7 +92,8 @@ func TestTwoMembersAndThenOne(t *testing.T) {
 	cut := func() []Finding {
 		found := examine(t, nil, a.client)
 		for i, f := range found {
-			if f.ID == "leader-changes" && strings.HasSuffix(f.Sentence, "according to "+a.client+".") {
+			if f.ID == "leader-changes" &&
+				strings.HasSuffix(f.Sentence, "according to "+a.client+". The endpoint belongs to m1.") {
 				found[i].Sentence = "changed"
 			}
 		}
@@ -103,7 +104,8 @@ func TestTwoMembersAndThenOne(t *testing.T) {
 	if err := b.Close(); err != nil {
 		t.Fatal(err)
 	}
-	found = eventually(t, "no-leader", "The member at "+a.client+" has no leader.", func() []Finding { return examine(t, nil, a.client) })
+	found = eventually(t, "no-leader", "The member at "+a.client+" has no leader. The endpoint belongs to m1.",
+		func() []Finding { return examine(t, nil, a.client) })
 	expect(t, found, "no-quorum", "Only 1 of 2 voting members answer, and 2 are needed: nothing can be written, and only serializable reads are answered.")
 	expect(t, found, "member-silent", "The member at "+b.client+" does not answer: dial tcp "+hostOf(t, b.client)+": connect: connection refused.")
 	if found[0].Severity != Error || found[0].ID != "no-quorum" {
@@ -294,13 +296,14 @@ func TestAuthenticationWithoutMajority(t *testing.T) {
 	}
 	spec := clientv3.ConfigSpec{Endpoints: []string{a.client}, Secure: &clientv3.SecureConfig{InsecureTransport: true},
 		Auth: &clientv3.AuthConfig{Username: "root", Password: "r"}}
-	found := eventually(t, "no-leader", "The member at "+a.client+" has no leader.", func() []Finding {
-		summary, err := Cluster(within(t), Options{Spec: spec, Timeout: 3 * time.Second})
-		if err != nil {
-			t.Fatal(err)
-		}
-		return summary.Findings
-	})
+	found := eventually(t, "no-leader", "The member at "+a.client+" has no leader. The endpoint belongs to m1.",
+		func() []Finding {
+			summary, err := Cluster(within(t), Options{Spec: spec, Timeout: 3 * time.Second})
+			if err != nil {
+				t.Fatal(err)
+			}
+			return summary.Findings
+		})
 	absent(t, found, "not-allowed", "login-failed", "check-failed")
 	expect(t, found, "no-quorum", "Only 1 of 2 voting members answer, and 2 are needed: nothing can be written, and only serializable reads are answered.")
 }

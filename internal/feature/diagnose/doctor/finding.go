@@ -62,6 +62,7 @@ type findingList struct {
 	findings        []Finding
 	steps           map[Finding][]Step // the advice of each finding
 	connectionFlags []string           // the flags to reach the cluster
+	names           map[string]string  // the member's name for each endpoint, where it is known
 }
 
 // add adds a finding for a condition of the table. pairs has the names of the placeholders, each
@@ -99,6 +100,12 @@ func (r *findingList) addAdvised(id, advice string, pairs ...string) {
 	for pair := range slices.Chunk(pairs, 2) {
 		if pair[0] == reportedReason && pair[1] != "" {
 			sentence += " The reason: " + strings.TrimSuffix(pair[1], ".") + "."
+		}
+	}
+	// Scripts may look for a released sentence, so the name follows it.
+	if strings.Contains(c.Sentence, "{endpoint}") {
+		if name := r.names[fill("{endpoint}")]; name != "" {
+			sentence += " The endpoint belongs to " + name + "."
 		}
 	}
 	f := Finding{c.ID, c.Severity, shell.Text(sentence), strings.Join(lines, "\n")}

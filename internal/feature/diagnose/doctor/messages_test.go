@@ -33,7 +33,25 @@ func TestFailuresHaveReasons(t *testing.T) {
 			t.Error(without)
 		}
 		with := summaryWith(gauge+" 1\n", map[string]string{id: "open {path}\x1b: denied"})
-		expect(t, with.Findings, id, without+` The reason: open {path}\x1b: denied.`)
+		const name = " The endpoint belongs to m3."
+		expect(t, with.Findings, id, strings.TrimSuffix(without, name)+` The reason: open {path}\x1b: denied.`+name)
+	}
+}
+
+// The name follows a sentence that has only an endpoint.
+func TestEndpointsHaveNames(t *testing.T) {
+	for gauge := range failureGauges {
+		named := summaryWith(gauge+" 1\n", nil).Findings[0].Sentence
+		if !strings.HasSuffix(named, ". The endpoint belongs to m3.") {
+			t.Error(named)
+		}
+
+		c := model{{id: 1, running: true}}
+		alone := c.overview(c[0])
+		alone.Members[0].Metrics = gauge + " 1\n"
+		if sentence := Summarize(alone, nil).Findings[0].Sentence; strings.Contains(sentence, "belongs") {
+			t.Error(sentence)
+		}
 	}
 }
 

@@ -121,6 +121,19 @@ func (f *facts) nameAt(m *endpointState) string {
 	return m.endpoint
 }
 
+// namesByEndpoint returns the name of the member that has answered at each endpoint. A cluster's only member needs no
+// name.
+func (f *facts) namesByEndpoint() map[string]string {
+	if len(f.members) < 2 {
+		return nil
+	}
+	names := map[string]string{}
+	for _, m := range f.endpoints {
+		names[m.endpoint] = f.member(m.id).GetName()
+	}
+	return names
+}
+
 // enumerate returns "a", "a and b", or "a, b and c".
 func enumerate(words []string) string { return english.WordSeries(words, "and") }
 
