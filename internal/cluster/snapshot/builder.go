@@ -126,9 +126,8 @@ func (b *Builder) head(h Header) error {
 	room := usage.AvailBytes + reclaimable
 	fits := room >= b.options.Reserve && room-b.options.Reserve >= h.Bytes
 	if err == nil && !fits && !b.options.TryAnySize {
-		return fmt.Errorf("%w: it takes about %d bytes and %d have to stay free, but only %d are; make room at %s, or move the "+
-			"data directory to a larger disk", ErrNoRoom, h.Bytes, b.options.Reserve, room,
-			b.fs.PathDir(b.dir))
+		return fmt.Errorf("%w: it takes about %d bytes and %d have to stay free, but only %d are; %s",
+			ErrNoRoom, h.Bytes, b.options.Reserve, room, adviceMakeRoom)
 	}
 	// Finished tables survive a power cut, so the names of their directories must be durable too.
 	for _, dir := range []string{b.dir, b.fs.PathJoin(b.dir, incoming)} {
@@ -151,12 +150,15 @@ func (b *Builder) record(key, value []byte) error {
 // checkBytes is how many bytes of records are written between two checks of the disk space.
 const checkBytes = 1 << 20
 
+// adviceMakeRoom has no path, because users without the role root see it too.
+const adviceMakeRoom = "make room on that disk, or move the data directory to a larger disk"
+
 // checkSpace returns ErrNoRoom if less than half of the reserve is free. The size in the header is an
 // estimate, and the disk has other users.
 func (b *Builder) checkSpace() error {
 	if usage, err := directory.Usage(b.fs, b.dir); err == nil && usage.AvailBytes < b.options.Reserve/2 {
-		return fmt.Errorf("%w: it takes about %d bytes, and only %d bytes are still free; make room at %s, or move "+
-			"the data directory to a larger disk", ErrNoRoom, b.Header().Bytes, usage.AvailBytes, b.fs.PathDir(b.dir))
+		return fmt.Errorf("%w: it takes about %d bytes, and only %d bytes are still free; %s",
+			ErrNoRoom, b.Header().Bytes, usage.AvailBytes, adviceMakeRoom)
 	}
 	return nil
 }
