@@ -54,8 +54,14 @@ const aboutAddresses = /^(advertised-|peer-localhost|no-authentication)/
  * @param {Summary} summary
  */
 function withNames(summary) {
+  /**
+   * Members may all advertise a gateway, or localhost. Such a URL names none of them.
+   * @param {string} url
+   */
+  const isOwn = url => summary.members.filter(m => m.clientURLs?.includes(url)).length === 1
   const names = new Map(summary.members.filter(m => m.name && summary.members.every(o => o === m || o.name !== m.name))
-    .flatMap(m => [m.id, m.id.padStart(16, '0'), ...m.clientURLs ?? [], ...m.peerURLs ?? []].map(word => [word, m.name])))
+    .flatMap(m => [m.id, m.id.padStart(16, '0'), ...m.clientURLs?.filter(isOwn) ?? [], ...m.peerURLs ?? []]
+      .map(word => [word, m.name])))
   /** @param {string} text */
   const named = text => text.replace(/(?<=member) at (\S+[^\s.,:;)])|\w+:\/\/[^\s,)]*[^\s.,:;)]|\b[0-9a-f]{12,16}\b/g,
     (word, at) => names.has(at) ? ' ' + names.get(at) : names.get(word) ?? word)

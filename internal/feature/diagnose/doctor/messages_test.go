@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -33,25 +34,57 @@ func TestFailuresHaveReasons(t *testing.T) {
 			t.Error(without)
 		}
 		with := summaryWith(gauge+" 1\n", map[string]string{id: "open {path}\x1b: denied"})
-		const name = " The endpoint belongs to m3."
-		expect(t, with.Findings, id, strings.TrimSuffix(without, name)+` The reason: open {path}\x1b: denied.`+name)
+		expect(t, with.Findings, id, without+` The reason: open {path}\x1b: denied.`)
 	}
 }
 
-// The name follows a sentence that has only an endpoint.
+// The name follows a sentence that has only an endpoint, unless that endpoint also stands for another member.
 func TestEndpointsHaveNames(t *testing.T) {
-	for gauge := range failureGauges {
-		named := summaryWith(gauge+" 1\n", nil).Findings[0].Sentence
-		if !strings.HasSuffix(named, ". The endpoint belongs to m3.") {
-			t.Error(named)
+	three := model{{id: 1, running: true}, {id: 2, running: true}, {id: 3, running: true}}
+	for _, x := range []struct {
+		hosts      string // a letter for the client URL of each member; the first member has the fault
+		forConsole bool
+		name       string
+	}{
+		{hosts: "abc", name: " The endpoint belongs to m1."},
+		{hosts: "abb", name: " The endpoint belongs to m1."},
+		{hosts: "aba"},
+		{hosts: "aaa"},
+		{hosts: "a"},
+		{hosts: "abc", forConsole: true},
+	} {
+		o := three[:len(x.hosts)].overview(three[0])
+		for i, host := range x.hosts {
+			o.Members[i].Member.ClientUrls = []string{fmt.Sprintf("http://%c:2379", host)}
 		}
+		for gauge := range failureGauges {
+			o.Members[0].Metrics += gauge + " 1\n"
+		}
+		f := &facts{limits: DefaultLimits(), forConsole: x.forConsole}
+		f.adopt([]*holdfastpb.OverviewResponse{o})
+		f.addUnreported()
+		const sentence = "The member at http://a:2379 cannot write its audit file."
+		expect(t, summarize(f).Findings, "audit-fails", sentence+x.name)
+	}
+}
 
-		c := model{{id: 1, running: true}}
-		alone := c.overview(c[0])
-		alone.Members[0].Metrics = gauge + " 1\n"
-		if sentence := Summarize(alone, nil).Findings[0].Sentence; strings.Contains(sentence, "belongs") {
-			t.Error(sentence)
-		}
+// A closed client port has a reason if the member has given one to its peers.
+func TestSilentMemberHasReason(t *testing.T) {
+	const starting = "this member is still starting: receiving a snapshot"
+	for _, x := range []struct {
+		connected, older bool
+		reason           string
+	}{{true, false, " The reason: m3 runs, but " + starting + "."}, {true, true, ""}, {false, false, ""}} {
+		c := model{{id: 1, running: true}, {id: 2, running: true}, {id: 3}}
+		o := c.overview(c[0])
+		silent := o.Members[2]
+		silent.Connected, silent.Older, silent.Error = x.connected, x.older, starting
+		url := silent.Member.ClientUrls[0]
+		asked := &endpointState{address: address{endpoint: url}, err: errors.New("refused")}
+		f := &facts{limits: DefaultLimits(), endpoints: []*endpointState{asked}}
+		f.adopt([]*holdfastpb.OverviewResponse{o})
+		f.addUnreported()
+		expect(t, summarize(f).Findings, "member-silent", "The member at "+url+" does not answer: refused."+x.reason)
 	}
 }
 

@@ -113,6 +113,7 @@ type facts struct {
 	limits          Limits
 	connectionFlags []string
 	defaultEndpoint bool
+	forConsole      bool // the console replaces endpoints with names by itself
 	now             time.Time
 	endpoints       []*endpointState
 	members         []*etcdserverpb.Member       // as listed by one of them; empty if no member has answered

@@ -121,15 +121,18 @@ func (f *facts) nameAt(m *endpointState) string {
 	return m.endpoint
 }
 
-// namesByEndpoint returns the name of the member that has answered at each endpoint. A cluster's only member needs no
-// name.
+// namesByEndpoint returns the name of the member at each endpoint. An endpoint that stands for several members has
+// none: they may all advertise a gateway, or localhost. A cluster's only member needs no name.
 func (f *facts) namesByEndpoint() map[string]string {
-	if len(f.members) < 2 {
+	if f.forConsole || len(f.members) < 2 {
 		return nil
 	}
 	names := map[string]string{}
 	for _, m := range f.endpoints {
-		names[m.endpoint] = f.member(m.id).GetName()
+		shares := func(other *endpointState) bool { return other.endpoint == m.endpoint && other.id != m.id }
+		if !slices.ContainsFunc(f.endpoints, shares) {
+			names[m.endpoint] = f.member(m.id).GetName()
+		}
 	}
 	return names
 }
@@ -268,6 +271,9 @@ func (f *facts) addSilent(r *findingList, m *endpointState) {
 	if i >= 0 && f.addSilentObserver(r, f.members[i], m.err.Error()) {
 		return
 	}
+	if i >= 0 {
+		pairs = append(pairs, reportedReason, f.whyNoStatus(f.members[i]))
+	}
 	if i < 0 || f.runs(f.members[i]) || !f.hasQuorum() {
 		r.add("member-silent", pairs...)
 		return
@@ -282,6 +288,16 @@ func (f *facts) addSilent(r *findingList, m *endpointState) {
 		advice = adviceMemberDown + adviceRemove
 	}
 	r.addAdvised("member-silent", advice, append(pairs, "name", nameOf(member), "member", f.argumentFor(member), "id", fmt.Sprintf("%x", member.ID))...)
+}
+
+// whyNoStatus returns what the other members know about one that is connected to them and sends no status, or "". A
+// starting member is such a case: it opens its client port only when it has caught up.
+func (f *facts) whyNoStatus(member *pb.Member) string {
+	report, _ := f.reportOf(member.ID)
+	if !report.GetConnected() || report.GetOlder() || report.GetError() == "" {
+		return ""
+	}
+	return nameOf(member) + " runs, but " + report.GetError()
 }
 
 // argumentFor returns how a command names a member. Names need not be unique, and may look like flags.

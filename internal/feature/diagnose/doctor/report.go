@@ -23,7 +23,7 @@ import (
 // Summarize derives the summary from an overview alone. connectionFlags are the flags by which a client reaches the
 // cluster, for the commands in the advice.
 func Summarize(overview *holdfastpb.OverviewResponse, connectionFlags []string) *Summary {
-	f := &facts{limits: DefaultLimits(), connectionFlags: connectionFlags, now: time.Now()}
+	f := &facts{limits: DefaultLimits(), connectionFlags: connectionFlags, forConsole: true, now: time.Now()}
 	f.adopt([]*holdfastpb.OverviewResponse{overview})
 	f.addUnreported()
 	return summarize(f)
