@@ -267,18 +267,18 @@ func (m *endpointState) describeArchiveComparison() string {
 // of the membership needs, the advice includes the replacement.
 func (f *facts) addSilent(r *findingList, m *endpointState) {
 	pairs := []string{"endpoint", m.endpoint, "cause", m.err.Error()}
-	i := slices.IndexFunc(f.members, func(member *pb.Member) bool { return member.ID == m.id || slices.ContainsFunc(member.ClientURLs, m.is) })
-	if i >= 0 && f.addSilentObserver(r, f.members[i], m.err.Error()) {
-		return
+	member := f.memberAt(m)
+	if member != nil {
+		if f.addSilentObserver(r, member, m.err.Error()) {
+			return
+		}
+		pairs = append(pairs, reportedReason, f.whyNoStatus(member))
 	}
-	if i >= 0 {
-		pairs = append(pairs, reportedReason, f.whyNoStatus(f.members[i]))
-	}
-	if i < 0 || f.runs(f.members[i]) || !f.hasQuorum() {
+	if member == nil || f.runs(member) || !f.hasQuorum() {
 		r.add("member-silent", pairs...)
 		return
 	}
-	member, advice := f.members[i], adviceMemberDown+adviceReplace
+	advice := adviceMemberDown + adviceReplace
 	switch {
 	case f.unlisted(member):
 		advice = adviceUnlisted

@@ -184,7 +184,7 @@ func (f *facts) addUnreported() {
 		}
 		var at *endpointState // where it was asked
 		for _, m := range f.endpoints {
-			if !m.responded() && slices.ContainsFunc(member.ClientURLs, m.is) && (at == nil || m.err == nil) {
+			if !m.responded() && f.memberAt(m) == member && (at == nil || m.err == nil) {
 				at = m
 			}
 		}
@@ -211,6 +211,23 @@ func (f *facts) addUnreported() {
 	}
 }
 
+// memberAt returns the member that m describes: the one with its id, or else the only one that advertises its URL. A
+// URL that several members advertise, such as a gateway's or localhost, gives nil.
+func (f *facts) memberAt(m *endpointState) (found *pb.Member) {
+	if member := f.member(m.id); member != nil {
+		return member
+	}
+	for _, member := range f.members {
+		if slices.ContainsFunc(member.ClientURLs, m.is) {
+			if found != nil {
+				return nil
+			}
+			found = member
+		}
+	}
+	return found
+}
+
 // stateOf returns the state of a member whose status is known, or nil.
 func (f *facts) stateOf(id uint64) *endpointState {
 	for _, m := range f.endpoints {
@@ -225,6 +242,6 @@ func (f *facts) stateOf(id uint64) *endpointState {
 func (f *facts) runs(member *pb.Member) bool {
 	r, _ := f.reportOf(member.ID)
 	return f.stateOf(member.ID) != nil || r.GetConnected() || slices.ContainsFunc(f.endpoints, func(m *endpointState) bool {
-		return m.refuses() && m.metrics != nil && slices.ContainsFunc(member.ClientURLs, m.is)
+		return m.refuses() && m.metrics != nil && f.memberAt(m) == member
 	})
 }

@@ -152,7 +152,8 @@ func (f *facts) addSilentObserver(r *findingList, member *pb.Member, cause strin
 	if !f.observes(member.ID) || !f.hasQuorum() {
 		return false
 	}
-	r.add("observer-silent", "name", nameOf(member), "cause", cause, "id", fmt.Sprintf("%x", member.ID))
+	r.add("observer-silent", "name", nameOf(member), "cause", cause, "id", fmt.Sprintf("%x", member.ID),
+		reportedReason, f.whyNoStatus(member))
 	return true
 }
 
