@@ -129,7 +129,7 @@ func (f *facts) namesByEndpoint() map[string]string {
 	}
 	names := map[string]string{}
 	for _, m := range f.endpoints {
-		shares := func(other *endpointState) bool { return other.endpoint == m.endpoint && other.id != m.id }
+		shares := func(other *endpointState) bool { return other.host == m.host && other.id != m.id }
 		if !slices.ContainsFunc(f.endpoints, shares) {
 			names[m.endpoint] = f.member(m.id).GetName()
 		}

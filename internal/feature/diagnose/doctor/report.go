@@ -211,10 +211,11 @@ func (f *facts) addUnreported() {
 	}
 }
 
-// memberAt returns the member that m describes: the one with its id, or else the only one that advertises its URL. A
-// URL that several members advertise, such as a gateway's or localhost, gives nil.
+// memberAt returns the member that m describes: the one with its id, the one for which the doctor has tried the URL, or
+// else the only one that advertises the URL. The result is nil for a given URL that several members advertise, such as
+// a gateway's or localhost.
 func (f *facts) memberAt(m *endpointState) (found *pb.Member) {
-	if member := f.member(m.id); member != nil {
+	if member := f.member(cmp.Or(m.id, m.advertiserID)); member != nil {
 		return member
 	}
 	for _, member := range f.members {
