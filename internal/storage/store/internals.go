@@ -4,6 +4,8 @@ import (
 	"runtime"
 	"strconv"
 	"strings"
+
+	"github.com/cockroachdb/pebble/v2"
 )
 
 // This file has all that relies on what Pebble does not promise: the names of its functions, the locks that its
@@ -48,6 +50,11 @@ func blockRewriter() { select {} }
 
 // awaitCleaner waits until Pebble has removed the files that it has found obsolete so far.
 func (db *DB) awaitCleaner() { db.engine.TestOnlyWaitForCleaning() }
+
+// newPassiveScheduler returns Pebble's scheduler of merges without its goroutine. TestMergeScheduler is its test.
+func newPassiveScheduler() pebble.CompactionScheduler {
+	return pebble.NewConcurrencyLimitSchedulerWithNoPeriodicGrantingForTest()
+}
 
 // fileList describes the files of the store at one moment. Pebble's public methods do not tell which table refers to
 // how much of which blob file.

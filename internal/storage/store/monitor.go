@@ -168,8 +168,8 @@ func fatalError(format string, args []any) error {
 }
 
 // openPebble opens a database. Opening may flush, and Pebble waits for that flush even if the
-// goroutine of the flush has been ended. So Pebble opens on a goroutine of its own, the only one
-// that this package starts. If the flush fails that way, that goroutine is abandoned.
+// goroutine of the flush has been ended. So Pebble opens on a goroutine of its own. If the flush
+// fails that way, that goroutine is abandoned.
 func openPebble(dir string, p *pebble.Options, a *monitor) (*pebble.DB, error) {
 	type opened struct {
 		db  *pebble.DB
@@ -207,9 +207,12 @@ func openRecovering(dir string, p *pebble.Options) (db *pebble.DB, err error) {
 			err = corrupted("Pebble cannot read it: %v", r)
 		}
 	}()
+	merges := newMergeScheduler()
+	p.Experimental.CompactionScheduler = merges
 	db, err = pebble.Open(dir, p)
 	switch {
 	case err == nil:
+		merges.start()
 		return db, nil
 	case errors.Is(err, pebble.ErrDBDoesNotExist):
 		return nil, ErrAbsent
