@@ -176,7 +176,7 @@ func openPebble(dir string, p *pebble.Options, a *monitor) (*pebble.DB, error) {
 		err error
 	}
 	a.disk.dir = dir
-	a.disk.free() // sets lastFree for the merges that begin while Pebble opens
+	a.disk.free() // sets lastFree for the first merges, which Pebble picks while it opens
 	done := make(chan opened, 1)
 	go func() {
 		db, err := openRecovering(dir, p)

@@ -16,6 +16,8 @@ const grantInterval = 100 * time.Millisecond
 
 // mergeScheduler works like Pebble's default scheduler, but starts no merge until the store is open. Pebble would start
 // one in the middle of Open. If a later step fails, as on a full disk, Pebble frees its caches, and that merge panics.
+// Pebble's other background work needs a flush with data, and without a WAL Open has none. A format migration that
+// waits for a merge would hang, so look for one before FormatMajorVersion is raised.
 //
 // Pebble exports its scheduler only without the goroutine that checks the limit. So that goroutine is here.
 type mergeScheduler struct {
