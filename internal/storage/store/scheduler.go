@@ -38,7 +38,7 @@ func (s *mergeScheduler) start() {
 	s.open.Store(true)
 	wakeup.Signal(s.wake)
 	s.granter.Go(func() {
-		ticker := time.NewTicker(grantInterval)
+		ticker := time.NewTicker(grantInterval) //nolint:forbidigo // it replaces Pebble's ticker, and only times merges
 		defer ticker.Stop()
 		for {
 			select {
