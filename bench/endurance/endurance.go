@@ -29,6 +29,7 @@ import (
 
 	"holdfast/bench/gate"
 	"holdfast/bench/systems"
+	"holdfast/internal/testkit/seed"
 )
 
 // Command is the first argument of bench that starts an endurance run.
@@ -46,11 +47,15 @@ type endurance struct {
 
 // Run runs the command with its flags.
 func Run(args []string) error {
+	usualSeed, err := seed.Value()
+	if err != nil {
+		return err
+	}
 	var e endurance
 	flags := flag.NewFlagSet("bench "+Command, flag.ExitOnError)
 	flags.DurationVar(&e.lasting, "lasting", 30*time.Minute, "how long each system runs")
 	flags.Float64Var(&e.megabytes, "megabytes", 8, "how many MB are written in a second, from 0.1 to 30")
-	flags.Uint64Var(&e.seed, "seed", rand.Uint64(), "chooses the faults and the keys")
+	flags.Uint64Var(&e.seed, "seed", usualSeed, "chooses the faults and the keys; HOLDFAST_SEED changes the default")
 	flags.StringVar(&e.binary, "holdfast", os.Getenv("HOLDFAST_BINARY"),
 		"the holdfast program (default: built from the module around this one)")
 	flags.StringVar(&e.previous, "previous", "", "the program of an earlier release, which then runs too")
@@ -72,7 +77,6 @@ func Run(args []string) error {
 			return err
 		}
 	}
-	var err error
 	if e.dir, err = os.MkdirTemp(e.dir, "holdfast-endurance-"); err != nil {
 		return err
 	}

@@ -16,6 +16,7 @@ import (
 	"holdfast/bench/stats"
 	"holdfast/internal/testkit/hardware"
 	"holdfast/internal/testkit/launch"
+	"holdfast/internal/testkit/seed"
 )
 
 // The application of the rows fault-* is etcd's Go client with all endpoints and default settings.
@@ -97,6 +98,11 @@ func runApplication(
 	}
 	defer client.Close()
 
+	chosen, err := seed.Value()
+	if err != nil {
+		return nil, err
+	}
+	random := rand.New(rand.NewPCG(chosen, 0))
 	requests := load.Schedule{PerSecond: applicationRate}
 	results := make([]result, requests.Before(beforeFault+t.scale.Fault))
 	latencies := make([]time.Duration, len(results))
@@ -106,10 +112,10 @@ func runApplication(
 			err = begin()
 			began = time.Now().Add(-beforeFault)
 		}
-		key := string(load.KeyOf(n * t.scale.Preload / len(results)))
+		key, read := string(load.KeyOf(n*t.scale.Preload/len(results))), random.IntN(3) == 0
 		requesting.Go(func() {
 			sent := time.Now()
-			results[n] = sendRequest(ctx, client, key, rand.IntN(3) == 0)
+			results[n] = sendRequest(ctx, client, key, read)
 			latencies[n] = time.Since(sent)
 		})
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"holdfast/internal/testkit/membertest"
+	"holdfast/internal/testkit/seed"
 	"holdfast/internal/testkit/servertest"
 )
 
@@ -28,7 +29,7 @@ func flipBits(t *testing.T, samples int) {
 	if testing.Short() {
 		t.Skip("a long test")
 	}
-	seed := servertest.Seed(t)
+	seed := seed.Rand(t).Uint64()
 	samples *= int(servertest.FromEnv(t, "HOLDFAST_DAMAGE", 1))
 	rng := rand.New(rand.NewPCG(seed, 5))
 	files, l := stoppedMember(t, seed)

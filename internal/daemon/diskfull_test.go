@@ -18,6 +18,7 @@ import (
 
 	"holdfast/internal/daemon"
 	"holdfast/internal/testkit/membertest"
+	"holdfast/internal/testkit/seed"
 	"holdfast/internal/testkit/servertest"
 )
 
@@ -215,7 +216,7 @@ func TestSyncFails(t *testing.T) {
 // time, because a failed store may leave goroutines and locked mutexes behind.
 func failUnderLoad(t *testing.T, disk *failing) error {
 	t.Helper()
-	seed := servertest.Seed(t)
+	seed := seed.Rand(t).Uint64()
 	fs := vfs.NewCrashableMem()
 	m := start(t, settings(), inMemory(errorfs.Wrap(fs, disk)))
 	l := servertest.NewLedger(seed, 4, 25)
@@ -266,7 +267,7 @@ func failOperations(t *testing.T, rounds uint64) {
 		t.Skip("a long test")
 	}
 	rounds = servertest.FromEnv(t, "HOLDFAST_FAILURES", rounds)
-	seed := servertest.Seed(t)
+	seed := seed.Rand(t).Uint64()
 	rng := rand.New(rand.NewPCG(seed, 3))
 	for round := range rounds {
 		at := int64(1 + rng.IntN(1200))

@@ -2,7 +2,6 @@ package daemon_test
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -13,6 +12,7 @@ import (
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/testkit/membertest"
 	"holdfast/internal/testkit/memnet"
+	"holdfast/internal/testkit/seed"
 )
 
 const regionRoundTrip = 70 * time.Millisecond
@@ -38,7 +38,7 @@ func TestConcurrentReadsOverLongLink(t *testing.T) {
 			var slow atomic.Int64
 			var reads sync.WaitGroup
 			for range 100 {
-				time.Sleep(rand.N(4 * time.Millisecond))
+				time.Sleep(seed.Duration(t, 4*time.Millisecond))
 				reads.Go(func() {
 					began := time.Now()
 					_, err := client.Get(t.Context(), "key")

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"net/http"
 	"slices"
 	"strings"
@@ -18,6 +17,7 @@ import (
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/testkit/membertest"
+	"holdfast/internal/testkit/seed"
 	"holdfast/internal/testkit/servertest"
 )
 
@@ -39,7 +39,7 @@ type fork struct {
 // memberAheadOfLeader lets the older copies lose some writes, and accept others before the newest copy starts.
 func memberAheadOfLeader(t *testing.T, f fork) {
 	c := membertest.StartCluster(t, 3)
-	newest := c.Members[rand.IntN(3)]
+	newest := c.Members[seed.Rand(t).IntN(3)]
 	older := c.Others(newest)
 	atNewest, atOlder := c.Client(newest), c.Client(older...)
 	c.Put(atNewest, "key", "early")

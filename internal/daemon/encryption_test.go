@@ -27,6 +27,7 @@ import (
 	"holdfast/internal/storage/datadir"
 	"holdfast/internal/storage/store"
 	"holdfast/internal/testkit/membertest"
+	"holdfast/internal/testkit/seed"
 	"holdfast/internal/testkit/servertest"
 )
 
@@ -255,7 +256,7 @@ func testKeyRotation(t *testing.T) {
 	c.EncryptionKey = []string{file}
 	m := start(t, c, inMemory(fs))
 	awaitMetric(t, m, "holdfast_data_directory_encrypted 1")
-	ledger, client := servertest.NewLedger(servertest.Seed(t), 1, 10), testClient(t, m.ClientEndpoints()[0])
+	ledger, client := servertest.NewLedger(seed.Rand(t).Uint64(), 1, 10), testClient(t, m.ClientEndpoints()[0])
 	write := func() {
 		if err := ledger.Step(within(t), client); err != nil {
 			t.Fatal(err)

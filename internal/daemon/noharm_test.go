@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"holdfast/internal/testkit/membertest"
+	"holdfast/internal/testkit/seed"
 )
 
 // These tests hold that clients survive the faults that they survive with etcd.
@@ -140,7 +141,8 @@ func TestLeasesOutlastStall(t *testing.T) {
 		membertest.RunVirtual(t, name, func(t *testing.T) {
 			c := startFaultyCluster(t)
 			ctx, stop := context.WithCancel(t.Context())
-			a, client, conn := &application{}, c.Client(c.follower), unknownClient(t, c.follower)
+			a := &application{seed: seed.Rand(t).Uint64()}
+			client, conn := c.Client(c.follower), unknownClient(t, c.follower)
 			var leases sync.WaitGroup
 			leases.Go(func() { renewOnOneStream(t, conn, 16) })
 			leases.Go(func() { a.keepLease(ctx, client, 0) })
@@ -164,7 +166,7 @@ func TestLeasesOutlastStall(t *testing.T) {
 				}
 				return client
 			}
-			a, writer := &application{}, connect(c.leader)
+			a, writer := &application{seed: seed.Rand(t).Uint64()}, connect(c.leader)
 			ctx, stop := context.WithTimeout(t.Context(), 15*time.Second)
 			defer stop()
 			time.AfterFunc(2*time.Second, func() {

@@ -17,6 +17,7 @@ import (
 	"holdfast/internal/daemon"
 	"holdfast/internal/storage/keepfs"
 	"holdfast/internal/testkit/membertest"
+	"holdfast/internal/testkit/seed"
 	"holdfast/internal/testkit/servertest"
 )
 
@@ -123,7 +124,7 @@ func cutPower(t *testing.T, config daemon.Config, limit int64) {
 		t.Skip("a long test")
 	}
 	limit = int64(servertest.FromEnv(t, "HOLDFAST_POWER_CUTS", uint64(limit)))
-	seed := servertest.Seed(t)
+	seed := seed.Rand(t).Uint64()
 	queue := make(chan cut) // unbuffered, so the disk waits until the cut has been checked
 	disk := vfs.NewCrashableMem()
 	c := &cuts{disk: disk, every: 1, rng: rand.New(rand.NewPCG(seed, 7))}

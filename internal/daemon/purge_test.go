@@ -20,6 +20,7 @@ import (
 
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/testkit/membertest"
+	"holdfast/internal/testkit/seed"
 	"holdfast/internal/testkit/servertest"
 )
 
@@ -164,7 +165,7 @@ func TestPurgeCluster(t *testing.T) {
 	c.Start(c.Members...)
 	leader := c.Leader(c.Members...)
 	c.Put(c.Client(leader), "first", "x")
-	seed := servertest.Seed(t)
+	seed := seed.Of(t)
 	s := leaveSecrets(t, c.Client(leader), seed)
 	if code, out := command(c.Members, "defrag"); code != 0 || len(s.holders(filesOf(t, leader.FS))) == 0 ||
 		len(s.holders(map[string][]byte{"": backupOf(t, c.Client(leader))})) == 0 {
@@ -256,7 +257,7 @@ func TestPurgeReachesEveryMember(t *testing.T) {
 func TestPurgePowerCut(t *testing.T) { membertest.Virtual(t, testPurgePowerCut) }
 
 func testPurgePowerCut(t *testing.T) {
-	seed := servertest.Seed(t)
+	seed := seed.Rand(t).Uint64()
 	disk := vfs.NewCrashableMem()
 	var disks []*vfs.MemFS
 	cutter := &cuts{disk: disk, every: 1, rng: rand.New(rand.NewPCG(seed, 1)), taken: func(c cut) { disks = append(disks, c.disk) }}
@@ -298,7 +299,7 @@ func testPurgeAlone(t *testing.T) {
 	fs.TestingSetDiskUsage(vfs.DiskUsage{AvailBytes: uint64(config.MinFreeBytes) + 1<<30})
 	m := start(t, config, inMemory(fs))
 	c := testClient(t, m.ClientEndpoints()[0])
-	s := leaveSecrets(t, c, servertest.Seed(t))
+	s := leaveSecrets(t, c, seed.Rand(t).Uint64())
 	if err := m.Close(); err != nil {
 		t.Fatal(err)
 	}

@@ -19,6 +19,7 @@ import (
 	"holdfast/internal/lib/crypt/crypttest"
 	"holdfast/internal/storage/datadir"
 	"holdfast/internal/testkit/membertest"
+	"holdfast/internal/testkit/seed"
 	"holdfast/internal/testkit/servertest"
 )
 
@@ -87,7 +88,7 @@ func (s directorySwap) test(t *testing.T) {
 	want := describeTree(t, restored)
 
 	m := start(t, c, o)
-	client, ledger := testClient(t, m.ClientEndpoints()[0]), servertest.NewLedger(servertest.Seed(t), 4, 25)
+	client, ledger := testClient(t, m.ClientEndpoints()[0]), servertest.NewLedger(seed.Rand(t).Uint64(), 4, 25)
 	must(ledger.Step(within(t), client))
 	synctest.Wait() // a deletion fails if files appear meanwhile
 	must(s.move(path, aside))

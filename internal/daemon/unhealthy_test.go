@@ -18,6 +18,7 @@ import (
 
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/testkit/membertest"
+	"holdfast/internal/testkit/seed"
 	"holdfast/internal/testkit/sim/check"
 )
 
@@ -103,6 +104,7 @@ const (
 
 // application is unchanged clients of clientv3 that have all endpoints, with what they have observed.
 type application struct {
+	seed  uint64
 	began time.Time
 	mu    struct {
 		sync.Mutex
@@ -117,7 +119,7 @@ type application struct {
 // runApplication sends 40 requests a second while a fault begins and ends. Nine more clients each keep a lease of 5 s
 // alive and watch all keys. Every fourth request waits longer than the members do, so that it gets their error.
 func runApplication(t *testing.T, c *faultyCluster, fault func(*faultyCluster), config clientv3.Config) *application {
-	a := &application{began: time.Now()}
+	a := &application{seed: seed.Rand(t).Uint64(), began: time.Now()}
 	a.mu.acked = map[int64]time.Time{}
 	config.Endpoints = membertest.Endpoints(c.Members...)
 	connect := func() *clientv3.Client {
@@ -167,13 +169,14 @@ func checkedKV(kv *mvccpb.KeyValue) check.KV {
 func (a *application) request(client *clientv3.Client, n int, timeout time.Duration) {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
-	key := fmt.Sprint("key/", rand.IntN(40))
+	random := rand.New(rand.NewPCG(a.seed, uint64(n))) // its own, because requests overlap
+	key := fmt.Sprint("key/", random.IntN(40))
 	a.mu.Lock()
 	op := check.Operation{ID: len(a.mu.history.Operations), Client: n, Call: a.now()}
 	a.mu.history.Operations = append(a.mu.history.Operations, op)
 	a.mu.Unlock()
 	var err error
-	if rand.IntN(3) == 0 { // a fixed order would send all reads to one of the three members
+	if random.IntN(3) == 0 { // a fixed order would send all reads to one of the three members
 		op.Range = &check.Range{Key: key}
 		var r *clientv3.GetResponse
 		if r, err = client.Get(ctx, key); err == nil {

@@ -13,6 +13,7 @@ import (
 	"holdfast/internal/lib/directory"
 	"holdfast/internal/storage/keepfs"
 	"holdfast/internal/testkit/membertest"
+	"holdfast/internal/testkit/seed"
 	"holdfast/internal/testkit/servertest"
 )
 
@@ -42,7 +43,7 @@ func TestPowerCutsAroundWriteBackIntegration(t *testing.T) {
 
 // cutAroundWriteBacks runs a member beside a clean-up job, and returns its disks after power cuts.
 func cutAroundWriteBacks(t *testing.T) (during, after []cut) {
-	must, seed := fatalOnError(t), servertest.Seed(t)
+	must, seed := fatalOnError(t), seed.Rand(t).Uint64()
 	r, ledger := rand.New(rand.NewPCG(seed, 1)), servertest.NewLedger(seed, 4, 25)
 	c := &cuts{disk: vfs.NewCrashableMem(), every: 1, rng: rand.New(rand.NewPCG(seed, 7)), paused: true}
 	c.ledger.Store(ledger)

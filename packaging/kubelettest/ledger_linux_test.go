@@ -8,7 +8,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"net"
 	"net/http"
 	"slices"
@@ -107,7 +106,7 @@ func (l *ledger) write() {
 			Revision int64 `json:",string"`
 		}
 	}
-	p := ready[rand.IntN(len(ready))]
+	p := ready[l.written%len(ready)]
 	if call(l.client, p, "kv/put", entry(l.written), &answer) != nil {
 		return
 	}

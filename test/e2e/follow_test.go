@@ -12,6 +12,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"holdfast/internal/testkit/seed"
 	"holdfast/internal/testkit/servertest"
 )
 
@@ -37,7 +38,7 @@ func TestFollowIntegration(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	stop := servertest.Mixers(source, servertest.Seed(t))
+	stop := servertest.Mixers(source, seed.Rand(t).Uint64())
 	defer func() { stop() }()
 	waitFor(t, "some changes", func() bool { return servertest.Revision(t, source) > 100 })
 
@@ -374,7 +375,7 @@ func TestFollowHoldfastIntegration(t *testing.T) {
 		t.Fatal(err)
 	}
 	s := servertest.Start(t, "--follow="+e.Endpoint())
-	stop := servertest.Mixers(source, servertest.Seed(t))
+	stop := servertest.Mixers(source, seed.Rand(t).Uint64())
 	c := client(t, s.Endpoint())
 	waitFor(t, "some changes", func() bool { return servertest.Revision(t, c) > 200 })
 	if r := askMember(t, s, "follow", "verify"); r.Code != 0 {

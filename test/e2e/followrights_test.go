@@ -2,7 +2,6 @@ package e2e
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -11,6 +10,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"holdfast/internal/testkit/seed"
 	"holdfast/internal/testkit/servertest"
 )
 
@@ -60,7 +60,7 @@ func TestFollowerAnswersAsTheSourceIntegration(t *testing.T) {
 	for i, name := range names {
 		users[i] = [2]*clientv3.Client{connectAs(t, members[i].Endpoint(), name, "pw"), connectAs(t, twin.Endpoint(), name, "pw")}
 	}
-	r := rand.New(rand.NewPCG(servertest.Seed(t), 0))
+	r := seed.Rand(t)
 	var steps []string
 	both := func(clients [2]*clientv3.Client, what string, do func(*clientv3.Client) (any, error)) {
 		t.Helper()

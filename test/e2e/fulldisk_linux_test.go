@@ -21,6 +21,7 @@ import (
 
 	"holdfast/internal/config"
 	"holdfast/internal/testkit/launch"
+	"holdfast/internal/testkit/seed"
 	"holdfast/internal/testkit/servertest"
 )
 
@@ -211,7 +212,7 @@ type volumeCluster struct {
 // startOnVolumes starts a cluster on volumes of a random size. Other data takes most of each from the beginning, to
 // keep the test short. What it leaves differs a little between members.
 func startOnVolumes(t *testing.T, one fullDiskCase, long bool, flags ...string) *volumeCluster {
-	c := &volumeCluster{t: t, random: rand.New(rand.NewPCG(servertest.Seed(t), 0)), rounds: 1}
+	c := &volumeCluster{t: t, random: rand.New(rand.NewPCG(seed.Of(t), 0)), rounds: 1}
 	size, reserves := int64(launch.LeastVolumeBytes), 4+c.random.Float64()
 	if one.fileSystem == "ext4" {
 		size /= 2

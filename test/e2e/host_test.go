@@ -12,12 +12,13 @@ import (
 	"testing"
 	"time"
 
+	"holdfast/internal/testkit/seed"
 	"holdfast/internal/testkit/servertest"
 )
 
 // TestCleanUpJobIntegration: a member whose files are deleted keeps serving, and has every write after a kill (I1).
 func TestCleanUpJobIntegration(t *testing.T) {
-	s, ledger := servertest.Start(t), servertest.NewLedger(servertest.Seed(t), 1, 20)
+	s, ledger := servertest.Start(t), servertest.NewLedger(seed.Rand(t).Uint64(), 1, 20)
 	check := func(err error) {
 		t.Helper()
 		if err != nil {

@@ -11,6 +11,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"holdfast/internal/testkit/seed"
 	"holdfast/internal/testkit/servertest"
 )
 
@@ -19,7 +20,7 @@ import (
 func TestKill(t *testing.T) {
 	t.Parallel()
 	kills := int(servertest.FromEnv(t, "HOLDFAST_KILLS", 6))
-	seed := servertest.Seed(t)
+	seed := seed.Of(t)
 	rng := rand.New(rand.NewPCG(seed, 99))
 	l := servertest.NewLedger(seed, 6, 40)
 	s := servertest.Start(t)

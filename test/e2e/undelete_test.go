@@ -18,6 +18,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"holdfast/internal/testkit/seed"
 	"holdfast/internal/testkit/servertest"
 )
 
@@ -26,7 +27,7 @@ func TestTakeBackIntegration(t *testing.T) {
 	t.Parallel()
 	server := servertest.Start(t, "--max-txn-ops=3")
 	c, ctx := client(t, server.Endpoint()), within(t)
-	seed := rand.Uint64()
+	seed := seed.Of(t)
 	random := rand.New(rand.NewPCG(seed, 0))
 	type change struct {
 		revision int64

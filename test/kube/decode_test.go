@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"math/rand/v2"
 	"reflect"
 	"regexp"
 	"strings"
@@ -21,6 +20,8 @@ import (
 	"k8s.io/client-go/kubernetes/scheme"
 	"sigs.k8s.io/randfill"
 	"sigs.k8s.io/yaml"
+
+	"holdfast/internal/testkit/seed"
 )
 
 // awkwardTexts are strings that YAML could take for something else.
@@ -51,7 +52,7 @@ func filler(seed int64) *randfill.Filler {
 // TestDecodeEveryKind stores random objects of each built-in kind with Kubernetes' own encoder. What "get --decode"
 // prints must be what Kubernetes writes as JSON.
 func TestDecodeEveryKind(t *testing.T) {
-	t.Run("random", func(t *testing.T) { decodeEveryKind(t, rand.Int64()) })
+	t.Run("random", func(t *testing.T) { decodeEveryKind(t, int64(seed.Of(t))) })
 	// A Workload is recursive. With this seed its lists have 34 levels.
 	t.Run("deep", func(t *testing.T) { decodeEveryKind(t, 706) })
 }

@@ -3,7 +3,6 @@ package parity
 import (
 	"cmp"
 	"fmt"
-	"hash/crc32"
 	"maps"
 	"math/rand/v2"
 	"os"
@@ -21,6 +20,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"holdfast/internal/testkit/launch"
+	"holdfast/internal/testkit/seed"
 )
 
 // A law is a promise that every journey checks.
@@ -118,7 +118,7 @@ func TestChooseRoutes(t *testing.T) {
 // Between the steps clients send random
 // operations, and during the steps they write to both sides while somebody is killed. The constants of type law say what must hold.
 // If ETCDS names versions, it takes ETCD_MIGRATION_JOURNEYS routes for each, and otherwise a sample.
-// PARITY_SEED repeats the operations of a journey.
+// HOLDFAST_SEED repeats the operations of a journey.
 func TestEtcdsJourneyIntegration(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
@@ -150,7 +150,7 @@ func TestEtcdsJourneyIntegration(t *testing.T) {
 			for _, r := range byVersion[version] {
 				t.Run(fmt.Sprintf("%s/%d/%s", r.setup, r.size, r.victim), func(t *testing.T) {
 					t.Parallel()
-					random := rand.New(rand.NewPCG(seed(t), uint64(crc32.ChecksumIEEE([]byte(t.Name())))))
+					random := seed.Rand(t)
 					j := &journey{route: r, t: t, binary: binary, server: server, dir: t.TempDir(), random: random, state: NewState()}
 					j.travel()
 				})

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"math/rand/v2"
 	"os"
 	"os/exec"
 	"strconv"
@@ -19,6 +18,7 @@ import (
 	"google.golang.org/grpc"
 
 	"holdfast/internal/testkit/launch"
+	"holdfast/internal/testkit/seed"
 )
 
 // counter is a client that counts its own key up by compare-and-swap. It knows what the value must be, because nobody else writes it.
@@ -298,7 +298,7 @@ func TestEtcdsKilledIntegration(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	first := rand.N(4)
+	first := seed.Rand(t).IntN(4)
 	victims := []string{"the leader of the follower", "the leader of the source", "the command", "all of the source"}
 	for _, version := range strings.Fields(cmp.Or(os.Getenv("ETCDS"), debianVersion)) {
 		t.Run(version, func(t *testing.T) {
@@ -309,7 +309,7 @@ func TestEtcdsKilledIntegration(t *testing.T) {
 					s.counting(t, "before")
 					tookOver := func() bool { return strings.Contains(s.ask("follow", "status"), "has taken over") }
 					for ; done < kills && !tookOver(); done++ {
-						s.killDuring(t, victims[(done+first)%len(victims)], rand.N(20*time.Millisecond))
+						s.killDuring(t, victims[(done+first)%len(victims)], seed.Duration(t, 20*time.Millisecond))
 						if said := s.ask("follow", "verify"); !strings.Contains(said, "Equal to the source") {
 							t.Errorf("follow verify: %s", said)
 						}

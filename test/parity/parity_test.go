@@ -15,13 +15,14 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"holdfast/internal/testkit/launch"
+	"holdfast/internal/testkit/seed"
 )
 
 // TestParity checks that Holdfast gives the same answers as etcd, first for the corners and then
 // for random operations. These variables configure it:
 //
 //	PARITY_OPS       the number of random operations, by default 1,500 with Run.Brief
-//	PARITY_SEED      the seed, by default 1; "random" chooses one
+//	HOLDFAST_SEED    the seed of these operations
 //	PARITY_FAILURES  the number of differences that end the run
 //	PARITY_PEER      with "etcd", etcd is compared with itself
 //	PARITY_TRACE     a file for every operation with etcd's answer
@@ -29,7 +30,7 @@ import (
 func TestParity(t *testing.T) {
 	t.Parallel()
 	run := &Run{
-		Seed:        seed(t),
+		Seed:        seed.Of(t),
 		Operations:  number(t, "PARITY_OPS", 1500),
 		MaxFailures: number(t, "PARITY_FAILURES", 1),
 		Brief:       os.Getenv("PARITY_OPS") == "",
@@ -202,7 +203,8 @@ func execute(t *testing.T, run *Run) {
 		t.Error(err)
 	}
 	if t.Failed() {
-		t.Errorf("to replay, in test/parity: PARITY_SEED=%d PARITY_OPS=%d go test -count=1 -run '^%s$' .", run.Seed, run.Operations, t.Name())
+		t.Errorf("to replay, in test/parity: HOLDFAST_SEED=%d PARITY_OPS=%d go test -count=1 -run '^%s$' .",
+			run.Seed, run.Operations, t.Name())
 		t.Logf("%s ends with:\n%s", run.Right.Name(), run.Right.Diagnosis())
 	}
 }
@@ -233,21 +235,6 @@ func startHoldfast(t *testing.T, dir string, settings Settings) *Holdfast {
 		}
 	})
 	return h
-}
-
-func seed(t *testing.T) uint64 {
-	switch text := os.Getenv("PARITY_SEED"); text {
-	case "":
-		return 1
-	case "random":
-		return uint64(time.Now().UnixNano())
-	default:
-		n, err := strconv.ParseUint(text, 10, 64)
-		if err != nil {
-			t.Fatal(fmt.Errorf("PARITY_SEED: %w", err))
-		}
-		return n
-	}
 }
 
 func number(t *testing.T, name string, otherwise int) int {

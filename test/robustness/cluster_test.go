@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"os"
 	"syscall"
 	"testing"
@@ -14,6 +13,7 @@ import (
 	"go.etcd.io/etcd/tests/v3/framework/e2e"
 
 	"holdfast/internal/testkit/launch"
+	"holdfast/internal/testkit/seed"
 )
 
 // patience limits each wait for a condition. It allows for a busy machine.
@@ -42,10 +42,10 @@ func startCluster(t *testing.T, f launch.Fault) *cluster {
 	check(t, err)
 	server, err := launch.ThisBuild()
 	check(t, err)
-	heartbeat := oneOf(30, 50, 100)
+	heartbeat := oneOf(t, 30, 50, 100)
 	settings := []string{
 		fmt.Sprint("--heartbeat-interval=", heartbeat), fmt.Sprint("--election-timeout=", 10*heartbeat),
-		fmt.Sprint("--compaction-batch-limit=", oneOf(10, 100, 1000)),
+		fmt.Sprint("--compaction-batch-limit=", oneOf(t, 10, 100, 1000)),
 		"--snapshot-catchup-entries=10", "--watch-progress-notify-interval=100ms",
 	}
 	t.Log(settings)
@@ -124,7 +124,7 @@ func (c *cluster) end(signal syscall.Signal, members ...*launch.Member) {
 	}
 }
 
-func oneOf[T any](choices ...T) T { return choices[rand.IntN(len(choices))] }
+func oneOf[T any](t *testing.T, choices ...T) T { return choices[seed.Rand(t).IntN(len(choices))] }
 
 func check(t *testing.T, err error) {
 	t.Helper()

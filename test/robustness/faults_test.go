@@ -3,11 +3,11 @@ package robustness
 import (
 	"context"
 	"errors"
-	"math/rand/v2"
 	"syscall"
 	"time"
 
 	"holdfast/internal/testkit/launch"
+	"holdfast/internal/testkit/seed"
 )
 
 // A fault is one of package launch, with what happens until it is healed.
@@ -39,7 +39,7 @@ var faults = []fault{
 
 // suffer harms the cluster, and returns when that is over and all members run.
 func (c *cluster) suffer(f launch.Fault, meanwhile func(*cluster)) {
-	rand.Shuffle(len(c.Members), func(i, j int) { c.Members[i], c.Members[j] = c.Members[j], c.Members[i] })
+	seed.Rand(c.t).Shuffle(len(c.Members), func(i, j int) { c.Members[i], c.Members[j] = c.Members[j], c.Members[i] })
 	check(c.t, c.LeaderFirst(c.t.Context()))
 	outage, err := f.Begin(c.t.Context(), c.Cluster)
 	check(c.t, err)
@@ -55,9 +55,9 @@ func (c *cluster) suffer(f launch.Fault, meanwhile func(*cluster)) {
 }
 
 // last lets a fault last for a random time. Most faults last long enough for the members to react.
-func last(*cluster) { time.Sleep(200*time.Millisecond + rand.N(6*time.Second)) }
+func last(c *cluster) { time.Sleep(200*time.Millisecond + seed.Duration(c.t, 6*time.Second)) }
 
-func stayDown(*cluster) { time.Sleep(rand.N(2 * time.Second)) }
+func stayDown(c *cluster) { time.Sleep(seed.Duration(c.t, 2*time.Second)) }
 
 // fallBehind keeps a follower down until the others have truncated their logs, so that it needs a snapshot.
 // A member truncates only what its store has flushed, and a graceful stop flushes the store.

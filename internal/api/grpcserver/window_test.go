@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"math/rand/v2"
 	"net"
 	"sync"
 	"sync/atomic"
@@ -16,6 +15,7 @@ import (
 	"google.golang.org/grpc/peer"
 
 	"holdfast/internal/testkit/memnet"
+	"holdfast/internal/testkit/seed"
 )
 
 const farRoundTrip = 70 * time.Millisecond
@@ -107,10 +107,11 @@ func TestWindowsFollowTheRequests(t *testing.T) {
 			}
 			var calls sync.WaitGroup
 			for range burst {
-				calls.Go(func() { send(rand.IntN(len(whole))) })
+				size := seed.Rand(t).IntN(len(whole))
+				calls.Go(func() { send(size) })
 			}
 			for range 3 {
-				if err := stream.SendMsg(new(whole[:rand.IntN(len(whole))])); err != nil {
+				if err := stream.SendMsg(new(whole[:seed.Rand(t).IntN(len(whole))])); err != nil {
 					t.Error(err)
 				}
 			}

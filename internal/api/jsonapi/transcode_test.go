@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"holdfast/internal/holdfastpb"
+	"holdfast/internal/testkit/seed"
 )
 
 // randomise sets random fields of m, until about left bytes are used.
@@ -52,7 +53,7 @@ func randomise(r *rand.Rand, m protoreflect.Message, left *int) {
 
 // The transcoder writes the JSON of the protobuf library, and fails for a message that is cut.
 func TestTranscode(t *testing.T) {
-	seed := rand.Uint64()
+	seed := seed.Of(t)
 	r := rand.New(rand.NewPCG(seed, 0))
 	marshal := func(v any) ([]byte, error) {
 		return protojson.MarshalOptions{UseProtoNames: true}.Marshal(v.(proto.Message))

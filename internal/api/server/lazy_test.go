@@ -22,6 +22,7 @@ import (
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/machine"
 	"holdfast/internal/state/mvcc"
+	"holdfast/internal/testkit/seed"
 )
 
 // filled returns a node with this budget and 40 keys, from k00 on, of about 3 MiB in total.
@@ -110,8 +111,7 @@ func builtWhole(t *testing.T, f *fakeNode, request *pb.TxnRequest) *pb.TxnRespon
 // Concurrent ranges and transactions get the answers that the store builds in one piece, however
 // they are sent and however short the budget is. Afterwards they hold nothing.
 func TestLargeAnswersAreRight(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := seed.Of(t)
 	f, writers := filled(t, 28<<20), throttle.New()
 	writers.Begin()
 	_, address := serve(t, f, Options{Writers: writers})

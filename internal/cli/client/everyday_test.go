@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"math/rand/v2"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -18,6 +17,7 @@ import (
 
 	"holdfast/internal/cli/cmdline"
 	"holdfast/internal/cli/connect"
+	"holdfast/internal/testkit/seed"
 	"holdfast/internal/testkit/servertest"
 )
 
@@ -125,7 +125,7 @@ func TestExportAndLoad(t *testing.T) {
 	t.Setenv("HOLDFASTCTL_COMMAND_TIMEOUT", "1m")
 	endpoint := servertest.Start(t, "--max-txn-ops=8", "--unsafe-no-fsync").Endpoint()
 	t.Setenv("HOLDFASTCTL_ENDPOINTS", endpoint)
-	c, ctx, r := servertest.Client(t, endpoint), servertest.Within(t), rand.New(rand.NewPCG(servertest.Seed(t), 0))
+	c, ctx, r := servertest.Client(t, endpoint), servertest.Within(t), seed.Rand(t)
 	must := func(_ any, err error) {
 		t.Helper()
 		if err != nil {

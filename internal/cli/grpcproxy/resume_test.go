@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"math/rand/v2"
 	"net/http"
 	"slices"
 	"strings"
@@ -12,6 +11,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"holdfast/internal/testkit/seed"
 	"holdfast/internal/testkit/servertest"
 )
 
@@ -27,8 +27,8 @@ func TestResumeAfterHeader(t *testing.T) {
 	_, throughProxy := proxied(t, endpoint, Options{})
 	var ledger []int64
 	for len(ledger) < 12 {
-		key := []string{"k", "other"}[rand.IntN(2)]
-		value := strings.Repeat("v", 100_000+rand.IntN(200_000))
+		key := []string{"k", "other"}[seed.Rand(t).IntN(2)]
+		value := strings.Repeat("v", 100_000+seed.Rand(t).IntN(200_000))
 		if r := must[*clientv3.PutResponse](t)(direct.Put(t.Context(), key, value)); key == "k" {
 			ledger = append(ledger, r.Header.Revision)
 		}

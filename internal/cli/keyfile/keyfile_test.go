@@ -4,17 +4,17 @@ import (
 	"bytes"
 	"encoding/binary"
 	"maps"
-	"math/rand/v2"
 	"strings"
 	"testing"
 	"unicode/utf16"
 
+	"holdfast/internal/testkit/seed"
 	"holdfast/internal/testkit/servertest"
 )
 
 // TestKeyFileRoundTrip: any keys and values come back exactly, from both formats, however an editor has saved the file.
 func TestKeyFileRoundTrip(t *testing.T) {
-	r := rand.New(rand.NewPCG(servertest.Seed(t), 0))
+	r := seed.Rand(t)
 	editors := map[string]func(string) []byte{
 		"unchanged":       func(s string) []byte { return []byte(s) },
 		"Windows":         func(s string) []byte { return []byte("\ufeff" + strings.ReplaceAll(s, "\n", "\r\n")) },

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"math/rand/v2"
-	"os"
 	"slices"
 	"strconv"
 	"testing"
@@ -14,6 +13,7 @@ import (
 
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/storage/wal"
+	"holdfast/internal/testkit/seed"
 )
 
 // leads returns the only member of a new cluster, after its election.
@@ -218,14 +218,9 @@ func TestUnknownFieldsAreNotIgnored(t *testing.T) {
 // members lose power. All members must apply the same entries in the same order, each exactly once.
 // No entry that some member has applied may ever be lost.
 func TestAnyOrder(t *testing.T) {
-	seeds := []uint64{1, 2, 3, rand.Uint64()}
-	if text := os.Getenv("REPLICA_SEED"); text != "" {
-		seed, err := strconv.ParseUint(text, 10, 64)
-		must(t, err)
-		seeds = []uint64{seed}
-	}
-	for _, seed := range seeds {
-		t.Run(strconv.FormatUint(seed, 10), func(t *testing.T) { anyOrder(t, seed) })
+	first := seed.Of(t)
+	for i := range uint64(4) {
+		t.Run(strconv.FormatUint(first+i, 10), func(t *testing.T) { anyOrder(t, first+i) })
 	}
 }
 
@@ -284,7 +279,7 @@ func anyOrder(t *testing.T, seed uint64) {
 	for range 12_000 {
 		step(true)
 		if t.Failed() {
-			t.Fatalf("REPLICA_SEED=%d replays it", seed)
+			t.FailNow()
 		}
 	}
 	// Without faults, all members reach the same state.
@@ -299,7 +294,7 @@ func anyOrder(t *testing.T, seed uint64) {
 			break
 		}
 		if i > 1_000_000 {
-			t.Fatalf("the members do not come to the same; REPLICA_SEED=%d replays it", seed)
+			t.Fatal("the members do not come to the same")
 		}
 	}
 	if len(history) < 20 {

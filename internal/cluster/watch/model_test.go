@@ -5,10 +5,8 @@ import (
 	"context"
 	"fmt"
 	"math/rand"
-	"os"
 	"runtime"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -20,6 +18,7 @@ import (
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/mvcc"
+	"holdfast/internal/testkit/seed"
 )
 
 // reader is the client of a stream. It calls Take at its own pace and records what each watcher is
@@ -215,19 +214,9 @@ func (w *world) check(id int64, rec *record, upTo ident.Revision, compactions []
 // Every watcher is given what the model says, with random writes, readers, compactions and limits:
 // watch.W1, W2, W6 and W7.
 func TestAgreesWithModel(t *testing.T) {
-	seeds := []int64{1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12}
-	if s := os.Getenv("HOLDFAST_SEED"); s != "" {
-		n, err := strconv.ParseInt(s, 10, 64)
-		if err != nil {
-			t.Fatal(err)
-		}
-		seeds = []int64{n}
-	}
-	for _, seed := range seeds {
-		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			t.Logf("replay with HOLDFAST_SEED=%d go test -run TestAgreesWithModel ./internal/cluster/watch", seed)
-			playModel(t, rand.New(rand.NewSource(seed)))
-		})
+	first := seed.Of(t)
+	for i := range uint64(12) {
+		t.Run(fmt.Sprint(first+i), func(t *testing.T) { playModel(t, rand.New(rand.NewSource(int64(first+i)))) })
 	}
 }
 

@@ -20,6 +20,7 @@ import (
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
 	"holdfast/internal/storage/store"
+	"holdfast/internal/testkit/seed"
 )
 
 // crashes clones a disk before each write operation while armed is set, as a crash at that moment
@@ -148,7 +149,7 @@ func (c *crashes) each(t *testing.T, w *wire, a, b *testMember, lowest ident.Ind
 	} else if testing.Short() {
 		stride = 7
 	}
-	offset, last := rand.IntN(stride), len(c.found)-1
+	offset, last := seed.Rand(t).IntN(stride), len(c.found)-1
 	t.Logf("the first crash, the last, and one in %d from number %d", stride, offset)
 	stores := make(map[string]int)
 	for i := last; i >= 0; i-- {

@@ -1,11 +1,12 @@
 package timetext
 
 import (
-	"math/rand/v2"
 	"strings"
 	"testing"
 	"time"
 	_ "time/tzdata" // the machine may have no zone files
+
+	"holdfast/internal/testkit/seed"
 )
 
 const berlin = "CET-1CEST,M3.5.0,M10.5.0/3"
@@ -69,6 +70,7 @@ func TestRoundTrip(t *testing.T) {
 	if testing.Short() {
 		t.Skip("a long test")
 	}
+	random := seed.Rand(t)
 	for _, tz := range []string{berlin, "America/St_Johns", "Australia/Lord_Howe"} {
 		zone, err := zoneOf(tz)
 		if err != nil {
@@ -76,7 +78,7 @@ func TestRoundTrip(t *testing.T) {
 		}
 		local, refused := func() (*time.Location, error) { return zone, nil }, 0
 		for hour := range 365 * 24 * 2 {
-			at := time.Date(2026, 1, 1, 0, 30*hour, rand.IntN(1800), 0, time.UTC)
+			at := time.Date(2026, 1, 1, 0, 30*hour, random.IntN(1800), 0, time.UTC)
 			for _, text := range []string{Format(at), Exact(at)} {
 				if got, err := parse(text, at, local); err != nil || !got.Equal(at) {
 					t.Fatalf("%s is read as %v, %v", text, got, err)

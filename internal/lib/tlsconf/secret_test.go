@@ -6,7 +6,6 @@ import (
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"fmt"
-	"math/rand/v2"
 	"net/url"
 	"os"
 	"strings"
@@ -15,6 +14,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"holdfast/internal/testkit/seed"
 	"holdfast/internal/testkit/servertest"
 	"holdfast/internal/testkit/virtualtime"
 )
@@ -124,7 +124,7 @@ func TestRevocationInSecret(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it makes one handshake at a time")
 	}
-	random := rand.New(rand.NewPCG(servertest.Seed(t), 0))
+	random := seed.Rand(t)
 	s := NewSecrets()
 	port, write := inRole(t, AsClientPort, s.Text())
 	type client struct {

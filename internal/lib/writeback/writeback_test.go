@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"sync"
@@ -16,6 +15,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"holdfast/internal/lib/throttle"
+	"holdfast/internal/testkit/seed"
 	"holdfast/internal/testkit/virtualtime"
 )
 
@@ -66,7 +66,7 @@ func create(t *testing.T, fs vfs.FS, name string, size int) vfs.File {
 	f, err := fs.Create(name, vfs.WriteCategoryUnspecified)
 	check(t, err)
 	for size > 0 {
-		n, err := f.Write(make([]byte, min(size, 1+rand.IntN(3*minPiece))))
+		n, err := f.Write(make([]byte, min(size, 1+seed.Rand(t).IntN(3*minPiece))))
 		check(t, err)
 		size -= n
 	}

@@ -20,6 +20,7 @@ import (
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/storage/batch"
 	"holdfast/internal/storage/store"
+	"holdfast/internal/testkit/seed"
 )
 
 var writeGolden = flag.Bool("write-golden", false, "make the golden file of this format version where there is none yet")
@@ -279,7 +280,7 @@ func TestKeys(t *testing.T) {
 		for _, id := range []ident.LeaseID{-1, 4, 5, 6} {
 			w.Grant(id, 1, 0)
 		}
-		for _, i := range rand.Perm(len(want)) {
+		for _, i := range seed.Rand(t).Perm(len(want)) {
 			w.Attach(5, []byte(want[i]))
 			w.Attach(-1, []byte(want[i]))
 		}

@@ -13,6 +13,7 @@ import (
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
 	"holdfast/internal/storage/store"
+	"holdfast/internal/testkit/seed"
 )
 
 func (w *harness) flushAndIndex() {
@@ -72,7 +73,7 @@ func TestLargeValuesAreNotRead(t *testing.T) {
 
 // A store with blob files and an index gives the same answers and events as one without, at every revision (V8).
 func TestLargeRowsReadAlike(t *testing.T) {
-	seed := rand.Uint64()
+	seed := seed.Of(t)
 	play := func(o Options) (results []string) {
 		w, r := newHarness(t, vfs.NewMem(), o), rand.New(rand.NewPCG(seed, 1))
 		if o.IndexBytes == 0 {

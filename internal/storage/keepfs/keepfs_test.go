@@ -2,7 +2,6 @@ package keepfs
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"syscall"
@@ -13,7 +12,7 @@ import (
 	"go.uber.org/zap"
 
 	"holdfast/internal/storage/pinfs"
-	"holdfast/internal/testkit/servertest"
+	"holdfast/internal/testkit/seed"
 	"holdfast/internal/testkit/virtualtime"
 )
 
@@ -37,7 +36,7 @@ func start(t *testing.T, maxOpen int) (*FS, string) {
 // K1, K2: whatever another program deletes, the directory ends as a model without deletions says.
 func TestModel(t *testing.T) {
 	fs, dir := start(t, 100)
-	r := rand.New(rand.NewPCG(servertest.Seed(t), 0))
+	r := seed.Rand(t)
 	var files [4]struct {
 		vfs.File
 		name, content string

@@ -2,12 +2,12 @@ package wal
 
 import (
 	"errors"
-	"math/rand/v2"
 	"os"
 	"strings"
 	"testing"
 
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/testkit/seed"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
@@ -45,7 +45,7 @@ func idleLog(t testing.TB, recycled bool) (fs *vfs.MemFS, want content, l *Log) 
 
 // TestEveryFlippedByte checks W1 for damage. Whichever byte of an idle log changes, Open names the
 // file and the offset, or the byte had no meaning and all synced entries are there. The test changes
-// every 13th byte from a random one on, and with HOLDFAST_EVERY_BYTE=1 all of them.
+// every 13th byte from one that the seed picks, and with HOLDFAST_EVERY_BYTE=1 all of them.
 func TestEveryFlippedByte(t *testing.T) {
 	if testing.Short() {
 		t.Skip("a long test")
@@ -54,7 +54,7 @@ func TestEveryFlippedByte(t *testing.T) {
 	if os.Getenv("HOLDFAST_EVERY_BYTE") != "" {
 		stride = 1
 	}
-	first := rand.Int64N(stride)
+	first := seed.Rand(t).Int64N(stride)
 	t.Logf("from byte %d on", first)
 	for _, recycled := range []bool{false, true} {
 		fs, want, l := idleLog(t, recycled)

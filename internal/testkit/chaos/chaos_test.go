@@ -9,6 +9,7 @@ import (
 	"time"
 
 	_ "holdfast/internal/daemon" // makes go test rerun the tests when the server's code has changed
+	"holdfast/internal/testkit/seed"
 	"holdfast/internal/testkit/servertest"
 )
 
@@ -33,13 +34,6 @@ var began = time.Now()
 func over(t testing.TB, part float64) bool {
 	t.Helper()
 	return time.Since(began).Minutes() > part*float64(fromEnv(t, "HOLDFAST_CHAOS_MINUTES", 60))
-}
-
-func seedOf(t testing.TB) uint64 {
-	t.Helper()
-	seed := uint64(fromEnv(t, "HOLDFAST_CHAOS_SEED", int(time.Now().UnixNano()&0xffffff)))
-	t.Logf("HOLDFAST_CHAOS_SEED=%d (the load is drawn from it; what the system does with it is not)", seed)
-	return seed
 }
 
 // killLeader kills the leader, measures the time until another member answers a write, and restarts
@@ -106,7 +100,7 @@ func (l *load) writes(through []*box, what string) {
 // TestThreeIntegration checks with three members, under failures of processes and links, that no acknowledged
 // write is lost or reordered, and that the guarantees of reads, watches and leases hold.
 func TestThreeIntegration(t *testing.T) {
-	seed := seedOf(t)
+	seed := seed.Rand(t).Uint64()
 	f := newFleet(t, 3, 500*time.Millisecond)
 	l := f.work(seed, 9, 15)
 	f.pass(f.election)
@@ -173,7 +167,7 @@ func TestThreeIntegration(t *testing.T) {
 
 // TestFiveIntegration checks the same with five members, of which two at a time fail in random ways.
 func TestFiveIntegration(t *testing.T) {
-	seed := seedOf(t)
+	seed := seed.Rand(t).Uint64()
 	rng := rand.New(rand.NewPCG(seed, 5))
 	f := newFleet(t, 5, 500*time.Millisecond)
 	l := f.work(seed, 10, 12)
@@ -231,7 +225,7 @@ func TestKillLeadersIntegration(t *testing.T) {
 	if kills == 0 {
 		t.Skip("HOLDFAST_CHAOS_KILLS says how many leaders to kill; make chaos sets it")
 	}
-	seed := seedOf(t)
+	seed := seed.Rand(t).Uint64()
 	election := time.Duration(fromEnv(t, "HOLDFAST_CHAOS_ELECTION", 1000)) * time.Millisecond
 	var killed, stopped spread
 	for round := 0; len(killed) < kills && (round == 0 || !over(t, 1)); round++ {

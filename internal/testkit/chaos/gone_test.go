@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"holdfast/internal/testkit/launch"
+	"holdfast/internal/testkit/seed"
 	"holdfast/internal/testkit/servertest"
 	"holdfast/internal/testkit/sim/check"
 )
@@ -84,7 +85,7 @@ func TestLeaderLooksGoneIntegration(t *testing.T) {
 		t.Skip("HOLDFAST_CHAOS_ROUNDS says how often; make chaos sets it")
 	}
 	f := patientFleet(t)
-	l := f.work(seedOf(t), 6, 15)
+	l := f.work(seed.Rand(t).Uint64(), 6, 15)
 	for i := range rounds {
 		if i > 0 && over(t, 1) {
 			break

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"holdfast/internal/testkit/launch"
+	"holdfast/internal/testkit/seed"
 )
 
 // another waits until other members answer writes without the isolated leader, and checks that one
@@ -25,7 +26,7 @@ func TestNamespacesIntegration(t *testing.T) {
 	}
 	zones := launch.Config{Size: 3, Hardware: launch.Hardware{Links: "zones"}, Faults: faultsNamed(t, "vanished")}
 	f := fleetOf(t, zones, 500*time.Millisecond)
-	l := f.work(seedOf(t), 6, 12)
+	l := f.work(seed.Rand(t).Uint64(), 6, 12)
 	for i := range fromEnv(t, "HOLDFAST_CHAOS_NAMESPACES", 1) {
 		if i > 0 && over(t, 1) {
 			break

@@ -8,6 +8,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"holdfast/internal/testkit/launch"
+	"holdfast/internal/testkit/seed"
 )
 
 // change retries a change of the membership until it succeeds.
@@ -33,7 +34,7 @@ func (f *fleet) change(what string, do func(ctx context.Context, c *clientv3.Cli
 // meanwhile.
 func TestReplaceMembersIntegration(t *testing.T) {
 	f := newFleet(t, 3, 500*time.Millisecond)
-	l := f.work(seedOf(t), 6, 15)
+	l := f.work(seed.Rand(t).Uint64(), 6, 15)
 	old := append([]*box(nil), f.members...)
 	for _, b := range old[:fromEnv(t, "HOLDFAST_CHAOS_REPLACE", 1)] {
 		f.pass(f.election)
@@ -71,7 +72,7 @@ func TestFullDiskIntegration(t *testing.T) {
 	faults := faultsNamed(t, "no-space")
 	f := fleetOf(t, launch.Config{Size: 3, Faults: faults}, 500*time.Millisecond)
 	small := f.members[faults[0].Hits] // the members are not reordered, so it may lead
-	l := f.work(seedOf(t), 6, 15)
+	l := f.work(seed.Rand(t).Uint64(), 6, 15)
 	l.writes(f.live(), "nothing is wrong")
 
 	outage, err := faults[0].Begin(t.Context(), f.cluster)

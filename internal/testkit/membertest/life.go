@@ -19,6 +19,7 @@ import (
 	"holdfast/internal/daemon"
 	"holdfast/internal/testkit/hardware"
 	"holdfast/internal/testkit/memnet"
+	"holdfast/internal/testkit/seed"
 	"holdfast/internal/testkit/servertest"
 )
 
@@ -166,7 +167,9 @@ func (m *Member) Kill() {
 // the one from Cluster.Add. A machine without power also sends nothing: cut its links first for that.
 func (m *Member) PowerCut() {
 	m.life.closeSockets()
-	left := m.FS.(*vfs.MemFS).CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: 50, RNG: rand.New(rand.NewPCG(rand.Uint64(), 0))})
+	// The files take a varying number of draws, which must not shift the later choices of the test.
+	random := rand.New(rand.NewPCG(seed.Rand(m.t).Uint64(), 0))
+	left := m.FS.(*vfs.MemFS).CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: 50, RNG: random})
 	m.Kill()
 	m.FS = left
 }

@@ -14,6 +14,7 @@ import (
 	"strconv"
 	"sync"
 	"testing"
+	"time"
 )
 
 const (
@@ -61,6 +62,12 @@ func Rand(t testing.TB) *rand.Rand {
 	r, _ := generators.LoadOrStore(t, rand.New(&locked{source: rand.NewPCG(Of(t), name.Sum64())}))
 	t.Cleanup(func() { generators.Delete(t) })
 	return r.(*rand.Rand)
+}
+
+// Duration draws a duration below limit from the generator of a test.
+func Duration(t testing.TB, limit time.Duration) time.Duration {
+	t.Helper()
+	return time.Duration(Rand(t).Int64N(int64(limit)))
 }
 
 // locked is a source for several goroutines. A rand.Rand has no other state.

@@ -1,7 +1,6 @@
 package servertest
 
 import (
-	"math/rand/v2"
 	"os"
 	"strconv"
 	"testing"
@@ -20,13 +19,4 @@ func FromEnv(t testing.TB, name string, otherwise uint64) uint64 {
 		t.Fatalf("%s=%s: %v", name, text, err)
 	}
 	return n
-}
-
-// Seed returns the value of HOLDFAST_SEED, or a new random number. It logs the seed, so that a run
-// can be repeated.
-func Seed(t testing.TB) uint64 {
-	t.Helper()
-	s := FromEnv(t, "HOLDFAST_SEED", rand.Uint64())
-	t.Logf("HOLDFAST_SEED=%d replays the choices of this run", s)
-	return s
 }

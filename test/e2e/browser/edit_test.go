@@ -10,6 +10,7 @@ import (
 	"github.com/chromedp/chromedp/kb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"holdfast/internal/testkit/seed"
 	"holdfast/internal/testkit/servertest"
 )
 
@@ -56,7 +57,7 @@ func wantValue(t testing.TB, c *clientv3.Client, key, want string) {
 }
 
 // TestMergeModel: random edits of JSON and of lines are merged, and no change of either side is lost
-// without a conflict that shows it. See testdata/model.js. MERGE_SEED and MERGE_ROUNDS choose other edits.
+// without a conflict that shows it. See testdata/model.js. MERGE_ROUNDS sets the number of edits.
 func TestMergeModel(t *testing.T) {
 	model, err := os.ReadFile("testdata/model.js")
 	if err != nil {
@@ -65,10 +66,10 @@ func TestMergeModel(t *testing.T) {
 	at, _ := start(t)
 	w := open(t)
 	w.visit(at)
-	seed, rounds := servertest.FromEnv(t, "MERGE_SEED", 1), servertest.FromEnv(t, "MERGE_ROUNDS", 200)
+	seed, rounds := uint32(seed.Of(t)), servertest.FromEnv(t, "MERGE_ROUNDS", 200) // the model's generator has 32 bits
 	if failure := value[string](w, fmt.Sprintf(`Promise.all(['compare', 'format', 'merge'].map(name => import('/console/' + name + '.js')))
 		.then(modules => (%s)(Object.assign({}, ...modules), %d, %d))`, model, seed, rounds)); failure != "" {
-		t.Errorf("MERGE_SEED=%d: %s", seed, failure)
+		t.Error(failure)
 	}
 }
 

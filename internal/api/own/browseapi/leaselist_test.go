@@ -15,6 +15,7 @@ import (
 
 	"holdfast/internal/api/own/browseapi"
 	"holdfast/internal/holdfastpb"
+	"holdfast/internal/testkit/seed"
 )
 
 // The pages of Browse.Leases together hold each matching lease once, in order, and nothing about keys that the caller may not read.
@@ -24,7 +25,7 @@ func TestLeaseList(t *testing.T) {
 		id, ttl int64
 		keys    []string
 	}
-	seed := rand.Uint64()
+	seed := seed.Of(t)
 	random := rand.New(rand.NewPCG(seed, 0))
 	var ledger []granted // by deadline
 	for i := range 30 {

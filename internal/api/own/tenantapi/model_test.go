@@ -26,6 +26,7 @@ import (
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/testkit/membertest"
+	"holdfast/internal/testkit/seed"
 )
 
 var modelTenants = []string{"ann", "bob"}
@@ -147,9 +148,7 @@ func TestCountersEqualScan(t *testing.T) {
 		t.Skip("a long test")
 	}
 	membertest.Virtual(t, func(t *testing.T) {
-		seed := rand.Uint64()
-		t.Log("seed", seed)
-		random, backups := rand.New(rand.NewPCG(seed, 0)), t.TempDir()
+		random, backups := seed.Rand(t), t.TempDir()
 		w := newWorld(t, 3, "--snapshot-catchup-entries=1")
 		w.saveBackup(backups) // so the tenants are in an incremental one
 		for _, name := range modelTenants {

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
@@ -13,6 +12,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"holdfast/internal/testkit/seed"
 )
 
 func must(t testing.TB, err error) {
@@ -122,7 +123,7 @@ func TestDamage(t *testing.T) {
 				if boundary := content[at-1] == '\n' || at == len(content)-1; boundary || at%7 == 0 {
 					try(name, fmt.Sprint("cut at ", at), content[:at], boundary)
 					altered := bytes.Clone(content)
-					altered[at] ^= 1 << rand.IntN(8)
+					altered[at] ^= 1 << seed.Rand(t).IntN(8)
 					try(name, fmt.Sprintf("with %#x at %d", altered[at], at), altered, false)
 				}
 			}

@@ -20,6 +20,7 @@ import (
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/event"
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/testkit/seed"
 	"holdfast/internal/testkit/virtualtime"
 )
 
@@ -79,7 +80,7 @@ func loadOf(t *testing.T, r *Record) *holdfastpb.LoadResponse {
 // Across stops, crashes and the removal of the short periods, each call is counted once, and each crash is named.
 func TestAgainstLedger(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		seed := rand.Uint64()
+		seed := seed.Of(t)
 		random, fs := rand.New(rand.NewPCG(seed, 0)), disk(t)
 		puts, crashes := int64(0), 0
 		for run := range 50 {

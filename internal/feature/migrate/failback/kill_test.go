@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"strings"
@@ -18,6 +17,7 @@ import (
 
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/throttle"
+	"holdfast/internal/testkit/seed"
 	"holdfast/internal/testkit/servertest"
 )
 
@@ -78,7 +78,7 @@ func testKilled(t *testing.T, password string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := rand.New(rand.NewPCG(servertest.Seed(t), 0))
+	r := seed.Rand(t)
 	var writes int
 	var granted []clientv3.LeaseID // by clients of the etcd
 	state := func() *holdfastpb.FollowStateResponse {

@@ -18,6 +18,7 @@ import (
 
 	"holdfast/internal/feature/migrate/etcdfile"
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/testkit/seed"
 	"holdfast/internal/testkit/servertest"
 )
 
@@ -45,7 +46,7 @@ func connect(t *testing.T, endpoint string) *Remote {
 func TestRevisions(t *testing.T) {
 	e := servertest.StartEtcd(t)
 	c := servertest.Client(t, e.Endpoint())
-	seed := servertest.Seed(t)
+	seed := seed.Of(t)
 	var writers sync.WaitGroup
 	writeSome := func(n int) {
 		for w := range uint64(3) {

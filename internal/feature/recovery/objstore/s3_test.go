@@ -16,6 +16,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"holdfast/internal/testkit/seed"
 )
 
 // upload writes an object in pieces of any size.
@@ -24,7 +26,7 @@ func upload(t *testing.T, b Store, name string, content []byte) error {
 	check(t, err)
 	defer u.Abort()
 	for len(content) > 0 {
-		n, err := u.Write(content[:1+rand.IntN(min(len(content), 3*testPart))])
+		n, err := u.Write(content[:1+seed.Rand(t).IntN(min(len(content), 3*testPart))])
 		if err != nil {
 			return err
 		}
