@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
 	"regexp"
 	"slices"
 	"strconv"
@@ -19,8 +18,17 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/protobuf/encoding/protowire"
 
+	"holdfast/internal/testkit/membertest"
 	"holdfast/internal/testkit/servertest"
 )
+
+// startVirtual starts a member within membertest.Virtual, and returns its client. It is for tests that must do
+// something before a short lease ends, which a busy machine may not manage in real time.
+func startVirtual(t *testing.T) *clientv3.Client {
+	t.Helper()
+	c := membertest.StartCluster(t, 1)
+	return c.Client(c.Members...)
+}
 
 // dial opens a plain gRPC connection.
 func dial(t testing.TB, s *servertest.Server) *grpc.ClientConn {
@@ -186,11 +194,11 @@ func TestLeaseAttachments(t *testing.T) {
 
 // TestLeaseExpiry checks that a lease expires, but not early, and that its keys
 // are deleted in one revision, which watchers receive. A lease that is kept alive must not expire.
-func TestLeaseExpiry(t *testing.T) {
-	t.Parallel()
-	s := servertest.Start(t)
-	c := client(t, s.Endpoint())
-	const ttl = 10 // long enough for a machine that stalls
+func TestLeaseExpiry(t *testing.T) { membertest.Virtual(t, testLeaseExpiry) }
+
+func testLeaseExpiry(t *testing.T) {
+	c := startVirtual(t)
+	const ttl = 10
 	kept := grant(t, c, 0, ttl)
 	alive, err := c.KeepAlive(t.Context(), kept)
 	if err != nil {
@@ -237,19 +245,19 @@ func TestLeaseExpiry(t *testing.T) {
 		if name != "server_lease_expired" {
 			name = "lease_" + name
 		}
-		if have := metric(t, s, "etcd_debugging_"+name+"_total"); have != want {
+		if have := metric(t, c.Endpoints()[0], "etcd_debugging_"+name+"_total"); have != want {
 			t.Errorf("%s is %v, want %v", name, have, want)
 		}
 	}
-	if have := metric(t, s, "etcd_debugging_lease_renewed_total"); have < 2 {
+	if have := metric(t, c.Endpoints()[0], "etcd_debugging_lease_renewed_total"); have < 2 {
 		t.Errorf("%v renewals are counted", have)
 	}
 }
 
 // metric returns the value of a metric without labels.
-func metric(t testing.TB, s *servertest.Server, name string) float64 {
+func metric(t testing.TB, endpoint, name string) float64 {
 	t.Helper()
-	r, err := http.Get(s.Endpoint() + "/metrics")
+	r, err := membertest.HTTP(t, nil).Get(endpoint + "/metrics")
 	if err != nil {
 		t.Fatal(err)
 	}

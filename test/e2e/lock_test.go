@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"holdfast/internal/testkit/membertest"
 	"holdfast/internal/testkit/servertest"
 )
 
@@ -101,10 +102,11 @@ func keysOf(t testing.TB, c *clientv3.Client, prefix string, want int64) {
 
 // TestLockLeaves checks waiting callers. The key of a caller that gives up must be deleted. A
 // caller whose lease expires must get an error. The next one must still get the lock.
-func TestLockLeaves(t *testing.T) {
-	t.Parallel()
-	s := servertest.Start(t)
-	conn, c := dial(t, s), client(t, s.Endpoint())
+func TestLockLeaves(t *testing.T) { membertest.Virtual(t, testLockLeaves) }
+
+func testLockLeaves(t *testing.T) {
+	c := startVirtual(t)
+	conn := c.ActiveConnection()
 	holder := grant(t, c, 0, 600)
 	if _, err := invoke(within(t), conn, lockMethod, 1, "a", 2, int64(holder)); err != nil {
 		t.Fatal(err)
@@ -250,7 +252,9 @@ func TestElection(t *testing.T) {
 	keysOf(t, c, "e/", 2)
 	// clientv3 gives up a campaign if its watch starts at a compacted revision. So wait until the
 	// watches exist.
-	waitFor(t, "the watches of the observer and of the second", func() bool { return metric(t, s, "etcd_debugging_mvcc_watcher_total") == 2 })
+	waitFor(t, "the watches of the observer and of the second", func() bool {
+		return metric(t, s.Endpoint(), "etcd_debugging_mvcc_watcher_total") == 2
+	})
 	revision := put(t, c, "other")
 	if _, err := c.Compact(within(t), revision); err != nil {
 		t.Fatal(err)
@@ -303,10 +307,11 @@ func TestElection(t *testing.T) {
 }
 
 // TestElectionLeaseEnds checks that a candidate whose lease expires while it waits is not elected.
-func TestElectionLeaseEnds(t *testing.T) {
-	t.Parallel()
-	s := servertest.Start(t)
-	conn, c := dial(t, s), client(t, s.Endpoint())
+func TestElectionLeaseEnds(t *testing.T) { membertest.Virtual(t, testElectionLeaseEnds) }
+
+func testElectionLeaseEnds(t *testing.T) {
+	c := startVirtual(t)
+	conn := c.ActiveConnection()
 	if _, err := invoke(within(t), conn, campaignMethod, 1, "e", 2, int64(grant(t, c, 0, 600)), 3, "leads"); err != nil {
 		t.Fatal(err)
 	}

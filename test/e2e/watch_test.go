@@ -21,11 +21,12 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"holdfast/internal/testkit/membertest"
 	"holdfast/internal/testkit/servertest"
 )
 
 // The tests in this file check the properties of watches that etcd's users rely on, over real
-// sockets.
+// sockets unless a lease must end.
 
 // watched is a server with a client, and with a plain connection for the Watch service.
 type watched struct {
@@ -714,9 +715,11 @@ func (w *watched) gauge(name string, want float64) {
 
 // The end of a lease is a deletion, and an empty value is a put. Creations can be distinguished
 // from modifications.
-func TestWatchKinds(t *testing.T) {
-	t.Parallel()
-	w := startWatched(t)
+func TestWatchKinds(t *testing.T) { membertest.Virtual(t, testWatchKinds) }
+
+func testWatchKinds(t *testing.T) {
+	conn := startVirtual(t).ActiveConnection()
+	w := &watched{T: t, conn: conn, kv: pb.NewKVClient(conn), ctx: within(t)}
 	s := w.stream()
 	s.created(&pb.WatchCreateRequest{Key: []byte("k"), PrevKv: true})
 	lease, err := pb.NewLeaseClient(w.conn).LeaseGrant(w.ctx, &pb.LeaseGrantRequest{TTL: 1})
