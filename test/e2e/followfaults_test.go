@@ -171,9 +171,8 @@ func TestFullSourceIntegration(t *testing.T) {
 }
 
 // TestStragglerIntegration: a lease that a client renews at the fenced source outlives one that nobody renews, is named, and ends when the client
-// does.
+// does. It runs alone, because its leases last only seconds.
 func TestStragglerIntegration(t *testing.T) {
-	t.Parallel()
 	e := servertest.StartEtcd(t)
 	source := client(t, e.Endpoint())
 	s := followers(t, e, 1)[0]

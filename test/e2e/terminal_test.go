@@ -1,7 +1,9 @@
 package e2e
 
 import (
+	"bufio"
 	"bytes"
+	"errors"
 	"os/exec"
 	"strings"
 	"testing"
@@ -61,10 +63,18 @@ func TestTerminalIntegration(t *testing.T) {
 	if out := typed("put typed", "value\n\x04"); !strings.Contains(out, "Type the value") || !strings.Contains(out, "OK") {
 		t.Errorf("a value that is typed: %q", out)
 	}
-	lease := strings.Fields(run(t, "lease", "grant", "4", "--endpoints="+server.Endpoint()).Stdout)[1]
-	mustPrint(t, run(t, "put", "door/0", "", "--lease="+lease, "--endpoints="+server.Endpoint()), 0, "OK")
-	if out := typed("lock door true", ""); !strings.Contains(out, "Waiting: somebody else holds it") {
-		t.Errorf("a lock that is held: %q", out)
+	// The lock is held until the command has said that it waits.
+	mustPrint(t, run(t, "put", "door/0", "", "--endpoints="+server.Endpoint()), 0, "OK")
+	waiter := exec.CommandContext(within(t), "script", "-qec",
+		servertest.Binary(t)+" lock door true"+endpoints, "/dev/null")
+	screen, err := waiter.StdoutPipe()
+	if err = errors.Join(err, waiter.Start()); err != nil {
+		t.Fatal(err)
+	}
+	said, _ := bufio.NewReader(screen).ReadString('\n') // after an error the text is incomplete
+	mustPrint(t, run(t, "del", "door/0", "--endpoints="+server.Endpoint()), 0, "1")
+	if err := waiter.Wait(); err != nil || !strings.Contains(said, "Waiting: somebody else holds it") {
+		t.Errorf("a lock that is held: %q, %v", said, err)
 	}
 	mustPrint(t, run(t, "put", "colour", "\x1b[31mred", "--endpoints="+server.Endpoint()), 0, "OK")
 	if out := typed("get colour", ""); !strings.Contains(out, `\x1b[31mred`) || strings.Contains(out, "\x1b") {

@@ -129,9 +129,8 @@ func TestElectUntilStopped(t *testing.T) {
 	}
 }
 
-// A lease is kept alive beyond its TTL until it is revoked.
-func TestLeaseKeepAliveUntilRevoked(t *testing.T) {
-	t.Parallel()
+// A lease is kept alive beyond its TTL until it is revoked. The test runs alone, because the lease lasts only 4 s.
+func TestLeaseKeepAliveUntilRevokedIntegration(t *testing.T) {
 	s := servertest.Start(t)
 	client, err := clientv3.New(clientv3.Config{Endpoints: []string{s.Endpoint()}})
 	if err != nil {

@@ -10,7 +10,8 @@ import (
 )
 
 // top draws the picture again and again at a terminal, within its size, and prints it once elsewhere. Keys stay text.
-func TestTop(t *testing.T) {
+// The test runs alone, because two pictures must be drawn within a second.
+func TestTopIntegration(t *testing.T) {
 	s := servertest.Start(t)
 	for range 5 {
 		if got := ask(s.Endpoint(), "put", "/hot/\x1b[2J\n", "value"); got.code != 0 {

@@ -10,9 +10,9 @@ import (
 	"holdfast/internal/testkit/servertest"
 )
 
-// TestSlowAnswer: an answer that is arriving when the time limit expires is distinguished from a
-// member that does not answer.
-func TestSlowAnswer(t *testing.T) {
+// TestSlowAnswerIntegration: an answer that is arriving when the time limit expires is distinguished from a
+// member that does not answer. It runs alone, because the beginning must arrive within a second.
+func TestSlowAnswerIntegration(t *testing.T) {
 	if testing.Short() {
 		t.Skip("a long test")
 	}
