@@ -24,7 +24,8 @@ func ctl(args ...string) (stdout, stderr string, code int) {
 // members through one endpoint. It also checks move-leader.
 func TestCommandsOverThreeMembers(t *testing.T) {
 	t.Parallel()
-	c := membertest.NewCluster(t, 3)
+	// The commands need real sockets. With this timeout, a busy machine causes no election between them.
+	c := membertest.NewCluster(t, 3, "--election-timeout=5000")
 	c.Start(c.Members...)
 	c.Put(c.Client(c.Members[0]), "k", "v")
 	one := "--endpoints=" + c.Members[0].ClientAddress

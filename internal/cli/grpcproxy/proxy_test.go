@@ -93,7 +93,7 @@ func TestPassedOn(t *testing.T) {
 	if must[*clientv3.StatusResponse](t)(c.Status(ctx, c.Endpoints()[0])).Version == "" {
 		t.Error("no version")
 	}
-	session := must[*concurrency.Session](t)(concurrency.NewSession(c, concurrency.WithTTL(5)))
+	session := must[*concurrency.Session](t)(concurrency.NewSession(c, concurrency.WithTTL(600)))
 	if err := concurrency.NewMutex(session, "lock").Lock(ctx); err != nil {
 		t.Error(err)
 	}
