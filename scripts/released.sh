@@ -2,12 +2,14 @@
 # The one list of the releases. A RELEASE is "last", "baseline", a version such as 0.2.0, or a commit.
 #
 #   released.sh                    lists the commits of the releases, the newest first
-#   released.sh RELEASE            builds the binary unless bin/releases has it, and prints its path
+#   released.sh RELEASE            builds the binary unless the cache has it, and prints its path
 #   released.sh --commit RELEASE   prints the commit
 set -euo pipefail
 cd "$(dirname "$0")/.."
+. scripts/environment.sh
 
 releases=(
+	'c622956c 0.7.0'
 	'b6875a37 0.6.0'
 	'caed660f 0.5.0'
 	'e5d433a 0.4.0'
@@ -40,11 +42,14 @@ elif [ "$1" = --commit ]; then
 	exit
 fi
 commit=$(commit_of "$1")
-binary=$PWD/bin/releases/$commit/holdfast
+binary=$cache/release-$commit/holdfast
 if ! [ -x "$binary" ]; then
 	tmp=$(mktemp -d)
 	trap 'rm -rf "$tmp"' EXIT
 	git archive "$commit" | tar -x -C "$tmp"
-	go build -C "$tmp" -trimpath -buildvcs=false -o "$binary" ./cmd/holdfast
+	echo "Building the release $1, which can take minutes." >&2
+	# The rename keeps an interrupted build out of the cache.
+	CGO_ENABLED=0 GOGC=400 go build -C "$tmp" -ldflags='-s -w' -o "$binary.$$" ./cmd/holdfast
+	mv "$binary.$$" "$binary"
 fi
 echo "$binary"
