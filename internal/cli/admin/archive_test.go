@@ -374,7 +374,7 @@ func testArchiveDamage(t *testing.T, ring *crypt.Keyring, oneIn int) {
 	if seeds > 0 {
 		oneIn = 1
 	}
-	for seed := range max(seeds, 1) {
+	for _, seed := range archiveSeeds(t, max(seeds, 1)) {
 		var s *ledger
 		virtualtime.Test(t, func(t *testing.T) {
 			s = newLedger(t, seed)

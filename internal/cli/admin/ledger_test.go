@@ -42,7 +42,7 @@ func TestArchiveLedger(t *testing.T) {
 	if testing.Short() {
 		t.Skip("a long test")
 	}
-	for seed := range servertest.FromEnv(t, "ARCHIVE_SEEDS", 2) {
+	for _, seed := range archiveSeeds(t, servertest.FromEnv(t, "ARCHIVE_SEEDS", 2)) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			fs := vfs.NewMem()
 			s := &site{random: rand.New(rand.NewPCG(seed, 47)), tool: &tool{fs: waltest.HeadersOnly(fs)}, link: &link{failing: failing{Store: objstore.Directory(fs, "place")}}}

@@ -61,7 +61,7 @@ var (
 func TestPrintedTimesRoundTrip(t *testing.T) {
 	t.Setenv("TZ", "EST5")
 	offsets := []time.Duration{8 * time.Hour, -13 * time.Second, -8 * time.Hour, 13 * time.Second, 100 * 365 * 24 * time.Hour}
-	for seed := range servertest.FromEnv(t, "CLOCK_SEEDS", 2) {
+	for _, seed := range archiveSeeds(t, servertest.FromEnv(t, "CLOCK_SEEDS", 2)) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			r := &roundTrip{backups: t.TempDir(), keysAt: map[string]string{}, pasted: map[string]bool{}}
 			virtualtime.Test(t, func(t *testing.T) {
