@@ -1,18 +1,15 @@
 # "make help" lists the targets. docs/dev/testing.md describes those that test.
 
-long_suites := $(shell scripts/suites.sh names)
-gates := $(shell scripts/suites.sh gates)
+suites := $(shell sed -n 's/^\([a-z0-9-]*\) *|.*/\1/p' test/suites.txt)
 
-# No target is a file.
-targets := $(long_suites) $(gates) $(shell sed -n 's/^\([a-z0-9-]*\):.*/\1/p' Makefile scripts/earlier-names.mk)
-.PHONY: $(targets)
+# No target is a file. Suites must not run beside each other.
+.PHONY: $(suites) $(shell sed -n 's/^\([a-z0-9-]*\):.*/\1/p' Makefile)
+.NOTPARALLEL:
 
 ##@ Build and run
 
-# The compiler's flags are those of the tests, which then reuse this build. For a debugger, use a plain "go build".
-build: ## the binary, in bin/
-	@[ -e bin/holdfast ] || echo "The first build takes some minutes."
-	go build -trimpath -gcflags=all=-dwarf=false -ldflags=-w -o bin/holdfast ./cmd/holdfast
+build: ## the binary of a release, in bin/; CGO_ENABLED=1 asks for cgo
+	@scripts/build.sh
 
 serve: build ## a single member in ./default.holdfast
 	bin/holdfast serve
@@ -23,44 +20,32 @@ release: ## in dist/: binaries for Linux, macOS and Windows, Linux packages, the
 help: ## this list
 	@awk '/^##@ / { print gap substr($$0, 5); gap = "\n" } /^[a-z0-9-]+:.* ## / { print "  " sprintf("%-18s", substr($$1, 1, length($$1) - 1)) substr($$0, index($$0, " ## ") + 4) }' Makefile
 
-##@ What CI runs
+##@ Test
 
-test: ## the tests to run before each change; they need only Go
-	@scripts/test.sh test
+test: ## the quick tests; they need only Go
 
-integration: ## the race detector, the browser, proxies, packages, Kubernetes, migrations and the other tests of processes
-	@scripts/test.sh integration
+check: ## for each change, in 15 minutes: the linters, the quick tests, the other tests of changed packages, and some stories
+	@scripts/suites.sh tier check
 
-lint: ## golangci-lint, which it installs in bin/tools, and the rules for layers and documents
-	@scripts/test.sh lint
+release-check: ## for a release, in two hours, as root: all that CI runs, and a fixed sample of each kind of long suite
+	@scripts/suites.sh tier release
 
-##@ Longer runs
+explore: ## search for new faults for MINUTES (60), as root; WITHOUT="idle root" leaves out the suites with these needs
+	@scripts/suites.sh explore -minutes '$(or $(MINUTES),60)' -without '$(WITHOUT)'
 
-suites: $(SUITES) ## lists the gates and their long suites; SUITES="soak chaos" runs these, and so does "make soak chaos"
-	@$(if $(SUITES),,scripts/suites.sh)
+##@ More
 
-# A wrong name must be refused before the other suites have run for hours.
-ifneq ($(filter suites,$(MAKECMDGOALS)),)
-$(foreach name,$(filter-out $(targets),$(SUITES)) $(filter $(gates),$(SUITES)),$(error There is no suite $(name). "make suites" lists them))
-endif
+suites: ## list the suites with their last results; "make NAME" runs one of them
+	@scripts/suites.sh list
 
-release-check: ## every long suite at its smallest size, as root; a second run resumes the first
-	@scripts/release-check.sh
+$(suites):
+	@scripts/suites.sh run $@
 
-bench: ## Holdfast and etcd side by side
+durations: ## write the minutes of the suites' last runs into test/suites.txt
+	@scripts/suites.sh durations
 
-performance: ## write the tables of docs/performance.md from the last runs of hardware and bench
-	@go run -C bench ./performance
+performance: ## write the tables of docs/performance.md from the last runs of the benchmarks
+	@. scripts/environment.sh && go run -C bench ./performance
 
-coverage: ## the statement coverage of the product over test and integration, with that of its processes
+coverage: ## the statement coverage of the product in CI's tests, with that of its processes
 	@scripts/coverage.sh
-
-$(long_suites):
-	@scripts/suites.sh note $@ began
-	@scripts/$@.sh
-	@scripts/suites.sh note $@ passed
-
-$(gates):
-	@env GATE=$@ scripts/release-check.sh
-
-include scripts/earlier-names.mk

@@ -272,7 +272,7 @@ func TestValuesAreChecked(t *testing.T) {
 	}
 }
 
-// TestValuesOfTheManual: the chart's schema accepts the values of the manual's commands. "make chart" runs the commands.
+// TestValuesOfTheManual: the chart's schema accepts the values of the manual's commands. "make chart-all" runs them.
 func TestValuesOfTheManual(t *testing.T) {
 	manual, err := os.ReadFile("../docs/operations/helm.md")
 	flags := regexp.MustCompile(`--set(-string)? '?([\w.]+=[\w.,:/={}-]*)`).FindAllStringSubmatch(string(manual), -1)

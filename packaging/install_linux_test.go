@@ -45,7 +45,7 @@ func packages(t *testing.T) string {
 		binary := built.binary
 		if binary == "" {
 			binary = filepath.Join(built.dir, "holdfast")
-			built.err = build("", "go", "-C", "..", "build", "-ldflags=-s -w", "-o", binary, "./cmd/holdfast")
+			built.err = build("", "../scripts/build.sh", binary)
 		}
 		for _, version := range []string{"1.0.0", "1.1.0"} {
 			if built.err == nil {

@@ -55,7 +55,7 @@ func losesMajority(members, replicas int, ready uint, restarts bool) bool {
 }
 
 // TestMajority: for every working cluster and every change of its size, with or without restarts, the chart refuses
-// exactly the changes that would lose the majority. "make chart" goes up to seven members.
+// exactly the changes that would lose the majority. "make chart-all" goes up to seven members.
 func TestMajority(t *testing.T) {
 	largest := 5
 	if os.Getenv("CHART") == "full" {

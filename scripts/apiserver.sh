@@ -1,13 +1,12 @@
 #!/usr/bin/env bash
-# Runs a real kube-apiserver and kubeadm of APISERVER_VERSION on Holdfast: the tests of test/kube that start an
-# apiserver, and then the kubeadm recipes of scripts/kubelet.sh, which need root. It builds the control plane, kubeadm
-# and kubectl from their Go module, and keeps them in bin/ for the next run. The kubelet is that of
-# scripts/kubelet.sh, which Kubernetes allows to be three minor versions older.
+# Prints the folder with the control plane, kubeadm and kubectl of a version of Kubernetes, such as v1.37.3. It builds
+# them from their Go module, unless the cache has them.
 set -euo pipefail
 cd "$(dirname "$0")/.."
+. scripts/environment.sh
 
-version=${APISERVER_VERSION:-${KUBERNETES_VERSION:-v1.37.3}}
-export KUBERNETES=$PWD/bin/kubernetes-$version
+version=${1:?name a version of Kubernetes}
+folder=$cache/kubernetes-$version
 
 # In its own repository, k8s.io/kubernetes replaces its staging modules by directories. Here their
 # releases replace them: v0.37.3 belongs to v1.37.3.
@@ -26,16 +25,14 @@ build() (
 	for package in k8s.io/component-base/version k8s.io/client-go/pkg/version; do
 		flags+=" -X $package.gitVersion=$version -X $package.gitMajor=1 -X $package.gitMinor=$minor"
 	done
-	GOGC=400 CGO_ENABLED=0 go build -mod=mod -trimpath -ldflags="$flags" -o programs/ \
+	GOGC=400 go build -mod=mod -ldflags="$flags" -o programs/ \
 		k8s.io/kubernetes/cmd/{kube-{apiserver,controller-manager,scheduler},kubeadm,kubectl}
-	mkdir -p "$KUBERNETES"
-	mv programs/* "$KUBERNETES"
+	mkdir -p "$folder"
+	mv programs/* "$folder"
 )
 
-if [ ! -e "$KUBERNETES/kube-scheduler" ]; then
-	echo "The build of Kubernetes $version takes more than 15 minutes on two cores."
-	build
+if [ ! -e "$folder/kube-scheduler" ]; then
+	echo "The build of Kubernetes $version takes more than 15 minutes on two cores." >&2
+	build >&2
 fi
-"$KUBERNETES/kube-apiserver" --version
-go test -C test/kube -count=1 -v -run 'TestDecodeStoredObjects|TestCachesFillFromStreams'
-scripts/kubelet.sh stacked follow-3
+echo "$folder"

@@ -1,9 +1,8 @@
 #!/usr/bin/env bash
-# Runs etcd's own end-to-end tests with Holdfast in place of the etcd binary. It takes about an hour. Each test runs in
-# its own process, for at most ETCD_E2E_SECONDS (default 300). A listed test gets half of that, because some wait for
-# ever. ETCD_E2E_TESTS is a regular expression for names such as common/TestTxnSucc and e2e/TestCtlV3Elect, to run only
-# some tests. The script fails for each failure that test/etcd/differences.txt does not allow. As root, it uses its own
-# network namespace.
+# Runs etcd's own end-to-end tests with Holdfast in place of the etcd binary. The argument is a Perl regular expression
+# for names such as common/TestTxnSucc and e2e/TestCtlV3Elect. Each test runs in its own process, for at most five
+# minutes. A listed test gets half of that, because some wait for ever. The script fails for each failure that
+# test/etcd/differences.txt does not allow. As root, it uses its own network namespace.
 set -euo pipefail
 
 # kill_leftovers kills the processes that run a program from the folder bin of the current directory.
@@ -23,7 +22,7 @@ run() {
 	trap 'kill_leftovers; exit 130' INT TERM
 	[ "$(id -u)" != 0 ] || ip link set lo up
 	while read -r name; do
-		limit=${ETCD_E2E_SECONDS:-${ETCD_SECONDS:-300}}
+		limit=300
 		! grep -q "^$name " differences || limit=$(((limit + 1) / 2))
 		(cd "tests/${name%/*}" && exec "$1/${name%/*}.test" -bin-dir "$1/bin" \
 			-test.v -test.timeout "${limit}s" -test.run "^${name#*/}\$") >log 2>&1 || true
@@ -45,7 +44,8 @@ run() {
 # dependencies of the module test/etcd.
 build() {
 	local kind
-	go build -o "$1/bin/etcd" ./cmd/holdfast
+	scripts/build.sh
+	install -D bin/holdfast "$1/bin/etcd"
 	go build -o "$1/" ./internal/testkit/etcdverdict
 	cp test/etcd/differences.txt "$1/differences"
 	cd test/etcd
@@ -54,8 +54,8 @@ build() {
 	for kind in common e2e; do
 		go test -c -tags e2e -o "$1/$kind.test" "go.etcd.io/etcd/tests/v3/$kind"
 		(cd "$1/tests/$kind" && "$1/$kind.test" -test.list .) | sed -n "s,^Test,$kind/&,p"
-	done | grep -E "${ETCD_E2E_TESTS:-${ETCD_TESTS:-.}}" >"$1/names" || {
-		echo "No test has a name like ${ETCD_E2E_TESTS:-${ETCD_TESTS:-.}}." >&2
+	done | grep -P "$pattern" >"$1/names" || {
+		echo "No test has a name like $pattern." >&2
 		return 1
 	}
 }
@@ -65,7 +65,8 @@ if [ "${1:-}" = run ]; then
 	exit
 fi
 cd "$(dirname "$0")/.."
-self=$PWD/scripts/etcd-e2e.sh
+. scripts/environment.sh
+self=$PWD/scripts/etcd-e2e.sh pattern=${1:-.}
 work=$(mktemp -d)
 trap '[ -e "$work/failed" ] || rm -rf "$work"' EXIT
 (build "$work")

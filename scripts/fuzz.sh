@@ -1,16 +1,16 @@
 #!/usr/bin/env bash
-# Runs every fuzz target for FUZZ_TIME (default 30s), one after the other. Go stores a failing input in the package's
+# Runs every fuzz target for the given time, such as 30s, one after the other. Go stores a failing input in the package's
 # testdata/fuzz, and the ordinary tests use it from then on. A failed target does not stop the others.
 set -euo pipefail
 cd "$(dirname "$0")/.."
+. scripts/commands.sh
+lasting=${1:?give the time for each target}
 
-packages=$(scripts/packages-with-tests.sh '^Fuzz')
 failed=()
-for package in $packages; do
+for package in $(packages_with '^func Fuzz'); do
 	names=$(go test -list '^Fuzz' "$package")
 	for target in $(grep '^Fuzz' <<<"$names" || true); do
-		go test -run '^$' -fuzz "^$target\$" -fuzztime "${FUZZ_TIME:-${FUZZTIME:-30s}}" "$package" ||
-			failed+=("$package.$target")
+		go test -run '^$' -fuzz "^$target\$" -fuzztime "$lasting" "$package" || failed+=("$package.$target")
 	done
 done
 if [ ${#failed[@]} -gt 0 ]; then

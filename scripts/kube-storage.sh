@@ -1,34 +1,31 @@
 #!/usr/bin/env bash
-# Runs Kubernetes' own storage tests against Holdfast, for each version of k8s.io/apiserver in KUBE_STORAGE_VERSIONS.
-# No file of the tests is changed: test/kubestorage replaces the module of etcd's server, and starts the holdfast
-# binary instead. KUBE_STORAGE_TESTS is a regular expression, to run only some tests. Go fetches a newer toolchain if
-# a version needs one, unless GOTOOLCHAIN forbids that.
+# Runs Kubernetes' own storage tests against Holdfast. No file of the tests is changed: test/kubestorage replaces the
+# module of etcd's server, and starts the holdfast binary instead. Go fetches a newer toolchain if the version needs
+# one, unless GOTOOLCHAIN forbids that.
+#
+#   kube-storage.sh VERSION [PATTERN]   a version of k8s.io/apiserver, and a pattern for go test -run
 set -euo pipefail
 cd "$(dirname "$0")/.."
-root=$PWD
+. scripts/environment.sh
+root=$PWD version=${1:?name a version of k8s.io/apiserver} pattern=${2:-.}
 storage=k8s.io/apiserver/pkg/storage
 
+scripts/build.sh
+export HOLDFAST_BINARY=${HOLDFAST_BINARY:-$root/bin/holdfast}
 work=$(mktemp -d)
 trap '[ -e "$work/failed" ] || rm -rf "$work"' EXIT
-if [ -z "${HOLDFAST_BINARY:-}" ]; then
-	export HOLDFAST_BINARY=$work/holdfast
-	go build -o "$HOLDFAST_BINARY" ./cmd/holdfast
-fi
-
-for version in ${KUBE_STORAGE_VERSIONS:-${APISERVERS:-v0.37.4 v0.38.0}}; do
-	mkdir "$work/$version"
-	cd "$work/$version"
-	go mod init kubestorage 2>/dev/null
-	go mod edit -replace "go.etcd.io/etcd/server/v3=$root/test/kubestorage"
-	go get "k8s.io/apiserver@$version"
-	go test -mod=mod -count=1 -v -timeout 1h -run "${KUBE_STORAGE_TESTS:-${KUBESTORAGE_TESTS:-.}}" \
-		$storage/etcd3 $storage/cacher $storage/cacher/delegator $storage/storagebackend/factory >log 2>&1 || touch "$work/failed"
-	grep -aE '^(ok|FAIL)\s|^ *--- FAIL' log || tail log
-	passed=$(grep -ac '^ *--- PASS' log || true)
-	echo "k8s.io/apiserver $version: $passed tests and subtests passed, $(grep -ac '^ *--- FAIL' log) failed, $(grep -ac '^ *--- SKIP' log) skipped"
-	[ "$passed" != 0 ] || touch "$work/failed"
-done
-if [ -e "$work/failed" ]; then
-	echo "The output of the tests is in $work/*/log."
+cd "$work"
+go mod init kubestorage 2>/dev/null
+go mod edit -replace "go.etcd.io/etcd/server/v3=$root/test/kubestorage"
+go get "k8s.io/apiserver@$version"
+packages=("$storage"/{etcd3,cacher,cacher/delegator,storagebackend/factory})
+GOGC=400 go list -mod=mod -export -deps -test "${packages[@]}" >/dev/null # no compiler runs beside the tests
+go test -mod=mod -count=1 -v -timeout 1h -run "$pattern" "${packages[@]}" >log 2>&1 || touch failed
+grep -aE '^(ok|FAIL)\s|^ *--- FAIL' log || tail log
+count() { grep -ac "^ *--- $1" log || true; }
+echo "k8s.io/apiserver $version: $(count PASS) tests and subtests passed, $(count FAIL) failed, $(count SKIP) skipped"
+[ "$(count PASS)" != 0 ] || touch failed
+if [ -e failed ]; then
+	echo "The output of the tests is in $work/log."
 	exit 1
 fi

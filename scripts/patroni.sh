@@ -2,26 +2,22 @@
 # Tests Patroni, as packaged by Debian, with two PostgreSQL servers and three Holdfast members. One
 # server becomes the primary. It must stay the primary when a member is killed. When the primary is
 # killed, the other server must take over. Without a majority of members, it must step down until
-# there is one again. All that runs twice: on a cluster of its own, and as a tenant beside a real
-# kube-apiserver, which is another. The test takes five minutes and needs root. It runs in its own
-# network namespace.
+# there is one again. The argument is "alone" for a cluster of its own, or "shared" for
+# a tenant beside a real kube-apiserver, which is another. The test needs "root postgresql
+# kubernetes" of needs.sh. It runs in its own network namespace.
 set -euo pipefail
 
 if [ "${1:-}" != inside ]; then
 	cd "$(dirname "$0")/.."
 	[ "$(id -u)" = 0 ] || { echo "This needs root: PostgreSQL gets a user and a network of its own." >&2; exit 1; }
-	scripts/packages.sh iproute2 patroni postgresql openssl
-	scripts/kubernetes.sh
+	[[ ${1:-} == alone || ${1:-} == shared ]] || { echo "Usage: scripts/patroni.sh alone|shared" >&2; exit 2; }
 	export PATH=${KUBERNETES:-$PWD/bin/kubernetes/bin}:$PATH
 	work=$(mktemp -d)
 	trap 'rm -rf "$work"' EXIT
-	go build -o "$work/holdfast" ./cmd/holdfast
+	scripts/build.sh
+	cp bin/holdfast "$work"
 	chmod 755 "$work"
-	for mode in alone shared; do
-		mkdir "$work/$mode"
-		ln "$work/holdfast" "$work/$mode"
-		unshare --net --pid --fork --mount-proc "$PWD/scripts/patroni.sh" inside "$work/$mode" "$mode"
-	done
+	unshare --net --pid --fork --mount-proc "$PWD/scripts/patroni.sh" inside "$work" "$1"
 	exit
 fi
 

@@ -8,9 +8,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 root=$PWD
-
-# With these settings, the copy shares the build cache with "make test".
-export GOFLAGS="${GOFLAGS:-} -trimpath -vet=off -gcflags=all=-dwarf=false -buildvcs=false" CGO_ENABLED=0
+. scripts/environment.sh # so the copy shares the build cache with "make test"
 
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT

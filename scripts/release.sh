@@ -28,8 +28,9 @@ fi
 SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct 2>/dev/null || echo 946684800)}
 export SOURCE_DATE_EPOCH
 
-build() { # arguments: file. Profile-guided optimization (-pgo) brings no gain.
-	CGO_ENABLED=0 go build -trimpath -ldflags "-s -w -X holdfast/internal/api/server.Version=$version" -o "$1" ./cmd/holdfast
+build() { # arguments: file. A release is the usual binary, with its version and its commit.
+	CGO_ENABLED=0 GOFLAGS="-buildvcs=auto $(go env GOFLAGS)" \
+		scripts/build.sh "$1" "-X holdfast/internal/api/server.Version=$version"
 }
 
 cgo=0 # as in build. With cgo, a binary links more modules.

@@ -73,7 +73,7 @@ func run() (passed bool, err error) {
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	method := fmt.Sprintf("make hardware HARDWARE_SECONDS=%g", lengthFlag.Seconds())
+	method := fmt.Sprintf("go run -C bench ./hardware -length=%gs", lengthFlag.Seconds())
 	records := record.Begin(method, cmp.Or(*buildFlag, os.Getenv("HOLDFAST_BINARY")), servers[etcd].Binary)
 	passed = compareAll(ctx, os.Stdout, pairs, func(p pair) ([]string, error) {
 		if p.target != nil {

@@ -221,7 +221,7 @@ func (r *matrixRun) startBareClient(ctx context.Context, name string, member *la
 func (r *matrixRun) startAPIServer(ctx context.Context, member *launch.Member) error {
 	program, err := systems.FindAPIServer()
 	if err != nil {
-		return fmt.Errorf("scripts/kubernetes.sh installs kube-apiserver: %w", err)
+		return fmt.Errorf("scripts/needs.sh kubernetes installs kube-apiserver: %w", err)
 	}
 	identity, err := launch.NewTLS(r.dir)
 	if err != nil {

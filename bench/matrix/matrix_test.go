@@ -29,7 +29,7 @@ func TestMatrix(t *testing.T) {
 		err = errors.Join(modules, nginx, exec.Command(python, "-c", "import etcd3, etcd3gw, patroni.dcs.etcd3").Run())
 	}
 	if err != nil {
-		t.Skipf("it needs root, and what scripts/clients.sh installs: %v", err)
+		t.Skipf("it needs root, and what scripts/needs.sh clients installs: %v", err)
 	}
 	ours, err := systems.Holdfast("holdfast", os.Getenv("HOLDFAST_BINARY"))
 	if err != nil {

@@ -37,7 +37,7 @@ const (
 func realAPIServer(ctx context.Context, t *trial) ([]figure, error) {
 	program, err := systems.FindAPIServer()
 	if err != nil {
-		return []figure{{metric: "pods created", unit: "/s", open: "kube-apiserver is missing; scripts/kubernetes.sh installs it"}}, nil
+		return []figure{{metric: "pods created", unit: "/s", open: "kube-apiserver is missing; scripts/needs.sh installs it"}}, nil
 	}
 	c, err := t.productionCluster(ctx, cmp.Or(t.shape.members, systems.ClusterSize))
 	if err != nil {

@@ -80,7 +80,7 @@ func TestSmoke(t *testing.T) {
 		}
 		run(r.name, func(t *testing.T) {
 			if _, err := systems.FindAPIServer(); r.name == "kube-apiserver" && err != nil {
-				t.Skipf("it needs kube-apiserver (scripts/kubernetes.sh): %v", err)
+				t.Skipf("it needs kube-apiserver (scripts/needs.sh kubernetes): %v", err)
 			}
 			for _, l := range smoke(t, s, compared, r.name) {
 				// The rows of Kubernetes fail if an event or a conflict is missing. For etcd, they leave the mark open.

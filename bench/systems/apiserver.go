@@ -23,7 +23,7 @@ type APIServer struct {
 	client  *http.Client
 }
 
-// FindAPIServer returns the path of kube-apiserver: in KUBERNETES, where scripts/kubernetes.sh installs it,
+// FindAPIServer returns the path of kube-apiserver: in KUBERNETES, where scripts/needs.sh installs it,
 // or on the PATH.
 func FindAPIServer() (string, error) {
 	if path, err := exec.LookPath(filepath.Join(cmp.Or(os.Getenv("KUBERNETES"), "../bin/kubernetes/bin"), "kube-apiserver")); err == nil {

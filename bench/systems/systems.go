@@ -2,7 +2,6 @@
 package systems
 
 import (
-	"cmp"
 	"os"
 	"path/filepath"
 
@@ -22,11 +21,7 @@ type System struct {
 // Holdfast returns a program of Holdfast with its default settings. Without a binary, it builds this checkout.
 func Holdfast(name, binary string) (s System, err error) {
 	if binary == "" {
-		// Releases have no cgo, which takes more memory, and the bounds are about releases.
-		if err := os.Setenv("CGO_ENABLED", cmp.Or(os.Getenv("CGO_ENABLED"), "0")); err != nil {
-			return s, err
-		}
-		if binary, err = launch.Build("holdfast-bench"); err != nil {
+		if binary, err = launch.Binary(); err != nil {
 			return s, err
 		}
 	}

@@ -33,7 +33,7 @@ func TestMain(m *testing.M) {
 	flag.StringVar(&repository, "repository", "", "the root of the sources")
 	flag.Parse()
 	if repository == "" {
-		fmt.Println(`"make chart" runs these tests.`)
+		fmt.Println(`"make chart-all" runs these tests.`)
 		return
 	}
 	m.Run()

@@ -1,12 +1,12 @@
 # Builds the packages and the client with the ledger in $work, and runs scenarios in sandboxes.
-# HOLDFAST_BINARY names a static binary that is built already, and HOLDFAST_RELEASED one of release 0.2.0.
+# HOLDFAST_BINARY names a static binary that is built already.
 # shellcheck shell=bash
 [ "$(id -u)" = 0 ] || { echo "This needs root, for namespaces and cgroups." >&2; exit 1; }
-scripts/packages.sh iproute2 procps curl
+. scripts/environment.sh
 work=$(mktemp -d)
 trap 'sandbox.sh down "$work/site" && rm -rf --one-file-system "$work"' EXIT
 trap 'exit 130' INT TERM
-export CGO_ENABLED=0 PATH=$work/bin:$PWD/scripts/sandbox:$PATH
+export PATH=$work/bin:$PWD/scripts/sandbox:$PATH
 [[ ! $work =~ ^/(etc|var|opt|run)/ ]] || { echo "Set TMPDIR to a directory outside /etc, /var, /opt and /run." >&2; exit 1; }
 mkdir "$work"/{bin,dist}
 if [ -n "${HOLDFAST_BINARY:-}" ]; then
@@ -15,20 +15,16 @@ else
 	scripts/release.sh build "$work/bin/holdfast"
 fi
 scripts/release.sh packages "$work/dist" "$work/bin/holdfast"
-go build -trimpath -o "$work/bin/ledger" ./internal/testkit/ledger/writer
+go build -o "$work/bin/ledger" ./internal/testkit/ledger/writer
 
 # released puts the sources of a release of scripts/released.sh into $work/released/$1, and its static binary into the
-# file "binary" there. $2 may name a binary that is built already.
+# file "binary" there.
 released() {
 	local tree=$work/released/$1 commit
 	commit=$(scripts/released.sh --commit "$1")
 	mkdir -p "$tree"
 	git archive "$commit" | tar -x -C "$tree"
-	if [ -n "${2:-}" ]; then
-		cp "$2" "$tree/binary"
-	else
-		go build -C "$tree" -trimpath -buildvcs=false -o binary ./cmd/holdfast
-	fi
+	cp "$(scripts/released.sh "$commit")" "$tree/binary"
 }
 
 # package_released makes the packages and the image's files of such a release in its folder "dist", with that release's

@@ -36,7 +36,7 @@ func newUpgradable(t *testing.T) *upgradable {
 	if released := os.Getenv("HOLDFAST_RELEASED"); released != "" {
 		u.old = instead(released)
 	} else {
-		next, err := launch.Build("holdfast-next", "-ldflags=-s -w -X holdfast/internal/state/machine.withNext=yes")
+		next, err := launch.Build("test/holdfast-next", "-X holdfast/internal/state/machine.withNext=yes")
 		if err != nil {
 			t.Fatal(err)
 		}

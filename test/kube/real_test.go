@@ -35,7 +35,7 @@ func startKubeAPIServer(t *testing.T, endpoint string, flags ...string) (kubectl
 	t.Setenv("PATH", cmp.Or(os.Getenv("KUBERNETES"), must(filepath.Abs("../../bin/kubernetes/bin")))+":"+os.Getenv("PATH"))
 	for _, program := range []string{"kube-apiserver", "kubectl"} {
 		if _, err := exec.LookPath(program); err != nil || testing.Short() {
-			t.Skipf("it needs %s, which scripts/kubernetes.sh installs, and is not short", program)
+			t.Skipf("it needs %s, which scripts/needs.sh kubernetes installs, and is not short", program)
 		}
 	}
 	dir, address := t.TempDir(), must(launch.FreeAddress())

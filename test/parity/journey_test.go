@@ -58,7 +58,7 @@ type route struct {
 	beside   string // what "follow return --keep-ready" does during a return: runs, paused or ended
 }
 
-// sample are the routes of "make integration".
+// sample are the routes of CI.
 var sample = []route{
 	{linkedVersion, withoutRoleRoot, 1, "command", true, false, "runs"},
 	{debianVersion, certificates, 1, "etcd", true, true, "paused"},

@@ -2,5 +2,5 @@
 // model and the validation come from go.etcd.io/etcd/tests/v3/robustness, unchanged. This package
 // chooses faults of package launch, and gives the checker the requests in the members' logs.
 //
-// The scenarios that drop packets need root and nftables. Run them all with "make etcd-robustness".
+// The scenarios that drop packets need root and nftables. Run them all with "make etcd-robustness-all".
 package robustness

@@ -33,7 +33,7 @@ type harness struct {
 	sequence uint64
 }
 
-// sampled returns few, or all if HOLDFAST_EVERY_BYTE is set, as in "make disk-faults".
+// sampled returns few, or all if HOLDFAST_EVERY_BYTE is set, as in "make disk-faults-storage".
 func sampled[T any](few, all T) T {
 	if os.Getenv("HOLDFAST_EVERY_BYTE") != "" {
 		return all

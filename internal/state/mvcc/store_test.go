@@ -32,7 +32,7 @@ func TestAgreesWithModel(t *testing.T) {
 	}
 	for i, k := range knobs {
 		for seed := range int64(2) {
-			if seed != int64(i%2) && os.Getenv("HOLDFAST_EVERY_BYTE") == "" { // "make disk-faults" runs both seeds
+			if seed != int64(i%2) && os.Getenv("HOLDFAST_EVERY_BYTE") == "" { // a longer run takes both seeds
 				continue
 			}
 			t.Run(fmt.Sprintf("%s/%d", k.name, seed), func(t *testing.T) {

@@ -36,7 +36,7 @@ func useCipher(t *testing.T) {
 }
 
 // seedCount returns how many of n seeds a test runs: all within TestAllSeedsIntegration, and otherwise a sixth. With a
-// cipher they are fewer. "make disk-faults" sets HOLDFAST_ALL_ENCRYPTED, and runs all.
+// cipher they are fewer. "make disk-faults-storage" sets HOLDFAST_ALL_ENCRYPTED, and runs all.
 func seedCount(t *testing.T, n uint64) uint64 {
 	switch {
 	case os.Getenv("HOLDFAST_ALL_ENCRYPTED") != "":

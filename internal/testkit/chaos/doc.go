@@ -12,5 +12,5 @@
 //	    which is read before a request is sent and after its answer has arrived.
 //	C3  A failing test writes its history to a file and logs the path.
 //
-// "make integration" runs the short form. "make chaos" kills leaders for a configurable time.
+// CI runs the short form. "make chaos" and "make chaos-all" run longer ones.
 package chaos

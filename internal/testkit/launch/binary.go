@@ -6,7 +6,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -15,7 +14,7 @@ import (
 )
 
 // Binary returns the path of the holdfast binary. This is the value of HOLDFAST_BINARY. If that is
-// not set, the first call in this process brings bin/test/holdfast up to date.
+// not set, the first call in this process brings bin/holdfast up to date, as "make build" does.
 var Binary = sync.OnceValues(func() (string, error) {
 	if path := os.Getenv("HOLDFAST_BINARY"); path != "" {
 		return filepath.Abs(path)
@@ -26,19 +25,17 @@ var Binary = sync.OnceValues(func() (string, error) {
 // workingDir is where the process has started. Tests may change the directory later.
 var workingDir, _ = os.Getwd()
 
-// Build builds cmd/holdfast with more flags for go build, and returns the path of the result, which
-// is in bin/test. go build links only if that file is outdated. Processes take turns, so only the
-// first one links.
-func Build(name string, flags ...string) (string, error) {
+// Build builds a binary with more flags for the linker, and returns its path, which is name below bin.
+// go build links only if that file is outdated. Processes take turns, so only the first one links.
+func Build(name string, linkerFlags ...string) (string, error) {
 	root, err := repository()
 	if err != nil {
 		return "", err
 	}
-	path := filepath.Join(root, "bin", "test", name)
+	path := filepath.Join(root, "bin", name)
 	return path, takeTurn(path, func() error {
-		// scripts/test.sh builds the binary with the same flags before the first test.
-		build := []string{"build", "-buildvcs=false", "-ldflags=-s -w", "-o", path}
-		_, err := runInRepository("go", slices.Concat(build, flags, []string{"./cmd/holdfast"})...)
+		// The race detector needs cgo for the tests themselves, but the binary is built as for a release.
+		_, err := runInRepository("env", append([]string{"CGO_ENABLED=0", "scripts/build.sh", path}, linkerFlags...)...)
 		return err
 	})
 }

@@ -72,7 +72,7 @@ func LastRelease() (Server, error) {
 	return Released("last")
 }
 
-// Released returns a release by its version, such as 0.6.0. It is built once for each checkout.
+// Released returns a release by its version, such as 0.6.0. It is built once, and then cached.
 func Released(version string) (Server, error) {
 	binary, err := runInRepository("scripts/released.sh", version)
 	if err != nil {
@@ -95,8 +95,8 @@ func EtcdVersion(version string) (Server, error) {
 }
 
 // EtcdProgram returns the path of the program "server", "etcdctl" or "etcdutl" of a version of etcd. DebianEtcd must be
-// installed. The other versions are built into bin/etcds, or only once into ETCDS_DIR if that is set.
-func EtcdProgram(version, program string) (string, error) {
+// on the PATH, as after scripts/environment.sh. The other versions are built once, and then cached.
+func EtcdProgram(version, program string) (path string, err error) {
 	if version == DebianEtcd {
 		return debianProgram(program)
 	}
@@ -104,19 +104,12 @@ func EtcdProgram(version, program string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	kept := os.Getenv("ETCDS_DIR")
-	path, err := filepath.Abs(filepath.Join(cmp.Or(kept, filepath.Join(root, "bin", "etcds")), version, program))
-	if err != nil {
-		return "", err
-	}
-	return path, takeTurn(path, func() error {
-		if _, err := os.Stat(path); err == nil && kept != "" {
-			return nil
-		}
-		_, err := runInRepository("go", "build", "-C", "test/parity/etcds/v"+version,
-			"-ldflags=-s -w", "-o", path, "go.etcd.io/etcd/"+program+"/v3")
+	err = takeTurn(filepath.Join(root, "bin", "test", "etcd-"+version), func() (err error) {
+		module := "test/parity/etcds/v" + version
+		path, err = runInRepository("scripts/program.sh", module, "go.etcd.io/etcd/"+program+"/v3")
 		return err
 	})
+	return path, err
 }
 
 func debianProgram(program string) (string, error) {

@@ -11,5 +11,5 @@
 //	A4  The archive and the backups restore what the ledger has.
 //	A5  A compaction frees space while the daily scrub runs.
 //
-// "make integration" runs two days, and "make month" a month.
+// CI runs two days, and "make month" a month.
 package month

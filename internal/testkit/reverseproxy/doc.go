@@ -2,5 +2,5 @@
 // and one in Go that is built from the same parts as Traefik. It has only tests. The configurations
 // of the proxies come from examples/proxy, with other addresses.
 //
-// The short form runs with the ordinary tests. "make proxies" keeps watches idle for minutes.
+// The short form runs in CI. "make proxies-idle" keeps watches idle for minutes.
 package reverseproxy

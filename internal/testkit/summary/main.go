@@ -2,7 +2,7 @@
 // test prints without -json. Unlike go test, it does not wait for the packages before it.
 //
 // It also appends a line for each test to the file that its argument names, from which
-// scripts/test.sh makes its summary. Tabs separate the columns: pass, fail or skip; the seconds; the
+// the program suites makes its report. Tabs separate the columns: pass, fail or skip; the seconds; the
 // package and the test; the reason for a skip, or the first and last messages of a failed test.
 package main
 
@@ -10,6 +10,7 @@ import (
 	"bufio"
 	"cmp"
 	"encoding/json"
+	"flag"
 	"fmt"
 	"io"
 	"log"
@@ -19,13 +20,24 @@ import (
 	"strings"
 )
 
+// options say how go test was called.
+type options struct {
+	verbose bool // all output is printed as it arrives
+	short   bool // skips get no row, because other suites run those tests
+	chosen  bool // a pattern has chosen the tests, so it is a failure if there are none
+}
+
 func main() {
-	if len(os.Args) != 2 {
-		log.Fatal("usage: go test -json | summary FILE")
+	var o options
+	flag.BoolVar(&o.verbose, "v", false, "go test has -v")
+	flag.BoolVar(&o.short, "short", false, "go test has -short")
+	flag.BoolVar(&o.chosen, "chosen", false, "go test has -run")
+	if flag.Parse(); flag.NArg() != 1 {
+		log.Fatal("usage: go test -json | summary [FLAG...] FILE")
 	}
-	results, err := os.OpenFile(os.Args[1], os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	results, err := os.OpenFile(flag.Arg(0), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err == nil {
-		err = summarize(os.Stdin, os.Stdout, results)
+		err = o.summarize(os.Stdin, os.Stdout, results)
 	}
 	if err != nil {
 		log.Fatal(err)
@@ -38,10 +50,14 @@ type event struct {
 	Elapsed                                    float64
 }
 
-func summarize(in io.Reader, out, results io.Writer) error {
+func (o options) summarize(in io.Reader, out, results io.Writer) error {
 	packages := map[string][]event{}
 	lines := bufio.NewScanner(in)
 	lines.Buffer(nil, 1<<26)
+	atEnd := out
+	if o.verbose {
+		atEnd = io.Discard
+	}
 	for lines.Scan() {
 		var e event
 		switch err := json.Unmarshal(lines.Bytes(), &e); {
@@ -50,9 +66,12 @@ func summarize(in io.Reader, out, results io.Writer) error {
 		case e.Action == "build-output":
 			fmt.Fprint(out, e.Output)
 		case e.Test == "" && isResult(e.Action):
-			report(e, packages[e.Package], out, results)
+			o.report(e, packages[e.Package], atEnd, results)
 			delete(packages, e.Package)
 		default:
+			if o.verbose && !progress.MatchString(e.Output) {
+				fmt.Fprint(out, e.Output)
+			}
 			packages[e.Package] = append(packages[e.Package], e)
 		}
 	}
@@ -72,7 +91,7 @@ var (
 
 // report prints a package that has ended. Of a failed one, it prints the output of all tests that
 // have failed or have not ended.
-func report(end event, events []event, out, results io.Writer) {
+func (o options) report(end event, events []event, out, results io.Writer) {
 	// A package may run a test more than once, so the events are assigned to runs.
 	type run struct {
 		result   string
@@ -99,6 +118,9 @@ func report(end event, events []event, out, results io.Writer) {
 					continue // the subtest has its row
 				}
 			}
+			if e.Action == "skip" && o.short {
+				continue
+			}
 			var said []string
 			if e.Action == "fail" {
 				// The cause is the first error, or a fatal one after lines of the test's log.
@@ -118,6 +140,10 @@ func report(end event, events []event, out, results io.Writer) {
 	}
 	switch end.Action {
 	case "pass":
+		// go test succeeds if its pattern matches nothing, as it does after a test was renamed or moved.
+		if o.chosen && len(runs) == 0 {
+			fmt.Fprintf(&rows, "fail\t0\t%s\tno test matches the pattern\n", name)
+		}
 		for line := range strings.Lines(own.text.String()) {
 			if strings.HasPrefix(line, "ok  \t") {
 				text.WriteString(line)

@@ -38,7 +38,7 @@ func TestSummarize(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if err := summarize(strings.NewReader(in.String()+"no JSON\n"), &out, &results); err != nil {
+	if err := (options{}).summarize(strings.NewReader(in.String()+"no JSON\n"), &out, &results); err != nil {
 		t.Fatal(err)
 	}
 	want := "ok  \tgood\t1s\na.go:1: undefined: x\n    b_test.go:1: wrong\nFAIL\tbad\t2s\npanic: test timed out\nFAIL\tslow\t9s\nno JSON\n"
@@ -60,7 +60,7 @@ func TestDataRace(t *testing.T) {
 		events = append(events, event{Action: "output", Test: "TestRaces", Output: line})
 	}
 	var out, results strings.Builder
-	report(event{Action: "fail", Package: "holdfast/a"}, events, &out, &results)
+	options{}.report(event{Action: "fail", Package: "holdfast/a"}, events, &out, &results)
 	if want := "fail\t0\ta\tdata race: Write at a/f.go:3, Previous read at a/h.go:5\n"; !strings.HasPrefix(results.String(), want) {
 		t.Errorf("it records %q, want %q first", &results, want)
 	}
@@ -69,12 +69,37 @@ func TestDataRace(t *testing.T) {
 // A test that fails only through its subtest is one failure.
 func TestFailedSubtest(t *testing.T) {
 	var out, results strings.Builder
-	report(event{Action: "fail", Package: "a"}, []event{
+	options{}.report(event{Action: "fail", Package: "a"}, []event{
 		{Action: "output", Test: "TestTable/row", Output: "    a_test.go:1: wrong\n"},
 		{Action: "fail", Test: "TestTable/row"},
 		{Action: "fail", Test: "TestTable"},
 	}, &out, &results)
 	if want := "fail\t0\ta TestTable/row\twrong\n"; results.String() != want {
 		t.Errorf("it records %q, want %q", &results, want)
+	}
+}
+
+// The flags of go test decide what is printed, whether a skip counts, and whether a package may run no test.
+func TestOptions(t *testing.T) {
+	const input = `{"Action": "output", "Package": "a", "Test": "TestA", "Output": "    a_test.go:1: long\n"}
+{"Action": "skip", "Package": "a", "Test": "TestA"}
+{"Action": "pass", "Package": "a"}
+{"Action": "pass", "Package": "empty"}
+`
+	const skipped = "skip\t0\ta TestA\tlong\n"
+	for _, c := range []struct {
+		options
+		printed, recorded string
+	}{
+		{options{}, "", skipped},
+		{options{verbose: true}, "    a_test.go:1: long\n", skipped},
+		{options{short: true}, "", ""},
+		{options{chosen: true}, "", skipped + "fail\t0\tempty\tno test matches the pattern\n"},
+	} {
+		var out, results strings.Builder
+		err := c.summarize(strings.NewReader(input), &out, &results)
+		if err != nil || out.String() != c.printed || results.String() != c.recorded {
+			t.Errorf("%+v prints %q and records %q: %v", c, &out, &results, err)
+		}
 	}
 }

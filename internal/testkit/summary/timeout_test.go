@@ -38,7 +38,7 @@ func TestTimeoutIntegration(t *testing.T) {
 	}
 	events, ended := run.CombinedOutput()
 	var out, results strings.Builder
-	if err := summarize(bytes.NewReader(events), &out, &results); err != nil {
+	if err := (options{}).summarize(bytes.NewReader(events), &out, &results); err != nil {
 		t.Fatal(err)
 	}
 	want := regexp.MustCompile(`\ta\t.*still running: TestHangs/case \(\w+\) at a_test.go:7 < a_test.go:10\n`)

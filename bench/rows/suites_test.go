@@ -1,18 +1,18 @@
 package rows
 
 import (
-	"os"
-	"os/exec"
-	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
+
+	"holdfast/internal/testkit/suites/table"
 )
 
-// Every bound can fail "make release-check": some run has its row, with settings that its promise covers.
-func TestReleaseCheckHasAllBounds(t *testing.T) {
+// Every bound can fail a suite: some run has its row, with settings that its promise covers.
+func TestSuitesHaveAllBounds(t *testing.T) {
 	var checked []mark
-	for _, s := range releaseRuns(t) {
+	for _, s := range runsOfSuites(t) {
 		chosen, err := chooseRows(s.rows)
 		if err == nil {
 			err = checkFlagsApply(s.given, chosen)
@@ -36,9 +36,9 @@ func TestReleaseCheckHasAllBounds(t *testing.T) {
 }
 
 // The rows with goals are those that we keep fast, so each is compared with the baseline.
-func TestReleaseCheckHasTheBaseline(t *testing.T) {
+func TestSuitesHaveTheBaseline(t *testing.T) {
 	var compared []row
-	for _, s := range releaseRuns(t) {
+	for _, s := range runsOfSuites(t) {
 		chosen, err := chooseRows(s.rows)
 		if err != nil {
 			t.Fatal(err)
@@ -54,26 +54,20 @@ func TestReleaseCheckHasTheBaseline(t *testing.T) {
 	}
 }
 
-// releaseRuns returns the settings of each run of "make release-check".
-func releaseRuns(t *testing.T) (runs []settings) {
-	out, err := exec.Command("../scripts/suites.sh", "smallest", "bench").Output()
+// runsOfSuites returns the settings of each run of the benchmark in test/suites.txt.
+func runsOfSuites(t *testing.T) (runs []settings) {
+	suites, err := table.Read("..")
 	if err != nil {
 		t.Fatal(err)
 	}
-	text, err := os.ReadFile(filepath.Join("..", strings.TrimPrefix(strings.TrimSpace(string(out)), "BENCH_RUNS=")))
-	if err != nil {
-		t.Fatal(err)
-	}
-	for line := range strings.Lines(string(text)) {
-		flags := strings.Fields(line)
-		if len(flags) == 0 || strings.HasPrefix(flags[0], "#") {
-			continue
+	for _, suite := range suites {
+		for _, run := range regexp.MustCompile(`(?m)^go run -C bench \. (-.*)$`).FindAllStringSubmatch(suite.Command, -1) {
+			s, err := parse(strings.Fields(run[1]))
+			if err != nil {
+				t.Fatalf("%s: %v", suite.Name, err)
+			}
+			runs = append(runs, s)
 		}
-		s, err := parse(flags)
-		if err != nil {
-			t.Fatal(err)
-		}
-		runs = append(runs, s)
 	}
 	return runs
 }

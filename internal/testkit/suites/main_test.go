@@ -1,0 +1,230 @@
+package main
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+const source = "../../.."
+
+// asRunner makes the test binary the runner, so that no test needs a build.
+const asRunner = "TEST_AS_RUNNER"
+
+func TestMain(m *testing.M) {
+	if os.Getenv(asRunner) != "" {
+		main()
+		return
+	}
+	os.Exit(m.Run())
+}
+
+// Each suite notes its name in bin/ran and its seed in bin/seeds, and then runs the commands in bin/NAME.
+const smallTable = `
+one   | check ci |  0.1 |
+	note one
+two   | release  |  0.1 | big
+	TWO_SIZE=1 note two
+three | explore  |   ~9 | idle
+	note three
+four  | explore  |  0.1 |
+	note four
+`
+
+// A checkout is a repository with the real Makefile and runner, and smallTable.
+type checkout struct {
+	t   *testing.T
+	dir string
+}
+
+func newCheckout(t *testing.T) checkout {
+	t.Parallel()
+	for _, program := range []string{"git", "make"} {
+		if _, err := exec.LookPath(program); err != nil {
+			t.Skip("it needs git and make")
+		}
+	}
+	c := checkout{t, t.TempDir()}
+	c.must(`mkdir bin scripts test tmp
+		for file in Makefile test/allowed-skips.txt scripts/select.sh; do cp "$source/$file" $file; done
+		echo "$table" >test/suites.txt
+		printf '#!/bin/sh\n` + asRunner + `=1 exec "%s" "$@"\n' "$runner" >scripts/suites.sh
+		printf '#!/bin/sh\n[ ! -e "bin/lacks-$1" ]\n' >scripts/needs.sh
+		echo 'note() { echo $1 >>bin/ran; echo $HOLDFAST_SEED >>bin/seeds; . bin/$1; }' >scripts/commands.sh
+		touch bin/{one,two,three,four}
+		chmod +x scripts/*.sh
+		printf '/bin/\n/tmp/\n' >.gitignore
+		git init -q -b main && git config user.name test && git config user.email test@example.com
+		git add . && git commit -q -m first`)
+	return c
+}
+
+func (c checkout) shell(commands string) (string, error) {
+	c.t.Helper()
+	root, errRoot := filepath.Abs(source)
+	runner, errRunner := os.Executable()
+	if errRoot != nil || errRunner != nil {
+		c.t.Fatal(errRoot, errRunner)
+	}
+	shell := exec.Command("bash", "-ec", commands)
+	shell.Dir = c.dir
+	shell.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + c.dir, "TMPDIR=" + c.dir + "/tmp",
+		"source=" + root, "runner=" + runner, "table=" + smallTable}
+	output, err := shell.CombinedOutput()
+	return strings.TrimSpace(string(output)), err
+}
+
+func (c checkout) must(commands string) string {
+	c.t.Helper()
+	output, err := c.shell(commands)
+	if err != nil {
+		c.t.Fatalf("%s: %v\n%s", commands, err, output)
+	}
+	return output
+}
+
+const succeeds, fails = true, false
+
+// expect runs a command, and checks its success, the suites that ran, and patterns of its output, which it returns.
+func (c checkout) expect(command string, success bool, suites string, patterns ...string) string {
+	c.t.Helper()
+	output, err := c.shell(": >bin/ran; : >bin/seeds; " + command)
+	if ran := c.must("echo $(<bin/ran)"); (err == nil) != success || ran != suites {
+		c.t.Fatalf("%s ran %q with the error %v, want %q and success %v:\n%s",
+			command, ran, err, suites, success, output)
+	}
+	for _, pattern := range patterns {
+		if !regexp.MustCompile(pattern).MatchString(output) {
+			c.t.Errorf("the output of %s lacks %q:\n%s", command, pattern, output)
+		}
+	}
+	return output
+}
+
+// advice returns the command with which a report runs a failed suite again.
+func advice(report string) string {
+	_, command, _ := strings.Cut(report, "To run this suite alone: ")
+	command, _, _ = strings.Cut(command, "\n")
+	return command
+}
+
+// The release check goes on after a failure, and the failed suite runs alone as printed (S1, S3, S4).
+func TestReleaseCheck(t *testing.T) {
+	c := newCheckout(t)
+	commit := c.must("git rev-parse --short=12 HEAD")
+	c.must("echo 'echo the reason; false; true' >bin/one")
+	report := c.expect("make release-check", fails, "one two", "the reason", "one +FAILED", "two +passed")
+	c.expect(advice(report), fails, "one")
+	c.must(": >bin/one; rm -r tmp/*")
+	c.expect(advice(report), succeeds, "one")
+	c.expect("make release-check", succeeds, "one two", "has passed on "+commit+`\.`)
+	if seeds := c.must("echo $(<bin/seeds) $(ls tmp)"); seeds != "1 1" {
+		t.Errorf("the seeds and the temporary files are %q, want the fixed seed twice and no file", seeds)
+	}
+	c.expect("make check", succeeds, "one")
+
+	c.must("touch bin/lacks-big")
+	c.expect("make release-check", fails, "one", `cannot provide \[big\]`)
+	c.must("rm bin/lacks-big; echo 'echo >>Makefile' >bin/two")
+	c.expect("make release-check", fails, "one two", "files have changed")
+	c.expect("make release-check", fails, "one two", "files have changed")
+}
+
+// A failed test fails its suite whatever the command returns. So does a skip, except on a contributor's machine (S2).
+func TestSkipsAndFailedTests(t *testing.T) {
+	c := newCheckout(t)
+	for _, test := range []struct {
+		row            string
+		check, release bool
+	}{
+		{`pass\t1\ta TestA\t`, succeeds, succeeds},
+		{`fail\t1\ta TestA\twrong`, fails, fails},
+		{`skip\t0\ta TestA\tby design: grpc-go has no such option`, succeeds, succeeds},
+		{`skip\t0\ta TestA\tby design: make two runs it`, succeeds, succeeds},
+		{`skip\t0\ta TestA\tby design: make one runs it`, succeeds, fails},
+		{`skip\t0\ta TestA\tit needs etcd`, succeeds, fails},
+		{`skip\t0\ta TestA\t`, succeeds, fails},
+	} {
+		c.must(`cat >bin/one <<'END'` + "\nprintf '" + test.row + `\n' >>"$TEST_RESULTS"` + "\nEND")
+		c.expect("make check", test.check, "one", `(?m)^\d passed, \d failed, \d skipped$`)
+		report := c.expect("make release-check", test.release, "one two")
+		if test.release == fails {
+			c.expect(advice(report), fails, "one")
+		}
+	}
+}
+
+// An interrupt ends the suite's processes and the run. No earlier success remains as the last result.
+func TestInterrupt(t *testing.T) {
+	c := newCheckout(t)
+	c.expect("make one", succeeds, "one")
+	c.must(`echo 'sleep 600 & kill -TERM $PPID; wait' >bin/one`)
+	c.expect("make release-check", fails, "one", "one +unfinished")
+	c.expect("make one suites", fails, "one")
+	c.must(`echo 'kill -KILL $PPID' >bin/two; : >bin/one`)
+	c.expect("make one two", fails, "one two")
+	c.expect("make suites", succeeds, "", `one +0.1 +passed`, `two +0.1 +unfinished`, `three +~9\n`)
+}
+
+// The search draws new seeds, repeats only what passes, and prints a command with the seed of a failure.
+func TestExplore(t *testing.T) {
+	c := newCheckout(t)
+	c.must(`echo '[ $(wc -l <bin/ran) -lt 3 ]' >bin/four`)
+	report := c.expect("make explore MINUTES=8", fails, "four four four")
+	seeds := strings.Fields(c.must("uniq bin/seeds"))
+	if len(seeds) != 3 {
+		t.Fatalf("the seeds are %v, want three", seeds)
+	}
+	c.expect(advice(report), succeeds, "four")
+	if again := c.must("cat bin/seeds"); again != seeds[2] {
+		t.Errorf("%q has the seed %s, want %s", advice(report), again, seeds[2])
+	}
+	c.must("echo false | tee bin/three >bin/four")
+	c.expect("make explore WITHOUT=idle", fails, "four")
+	c.expect("make explore", fails, "three four")
+}
+
+func TestDurations(t *testing.T) {
+	c := newCheckout(t)
+	c.expect("make three durations suites", succeeds, "three", `three +0.1 +passed`)
+}
+
+func TestMistakesAreRefusedFirst(t *testing.T) {
+	c := newCheckout(t)
+	for command, message := range map[string]string{
+		"make release-check TWO_SIZE=0":          "unset TWO_SIZE",
+		"HOLDFAST_BINARY=old make release-check": "unset HOLDFAST_BINARY",
+		"HOLDFAST_SEED=2 make explore":           "unset HOLDFAST_SEED",
+		"HOLDFAST_SEED=x make one":               "HOLDFAST_SEED",
+		"make explore MINUTES=1h":                "positive number",
+		"make explore MINUTES=NaN":               "positive number",
+		"make explore MINUTES=0.01":              "no suite fits",
+		"make explore WITHOUT=idel":              `"idel", which no suite`,
+		"scripts/suites.sh run one five":         "no suite five",
+	} {
+		c.expect(command, fails, "", message)
+	}
+}
+
+// "make check" tests the packages of changed, new and deleted files, also of their test data.
+func TestChangedPackages(t *testing.T) {
+	c := newCheckout(t)
+	c.must(`mkdir -p a/testdata/x b c/assets d e; touch {a,a/testdata/x,b,c,d,e}/x.go e/y.go root.go
+		git add . && git commit -q -m packages && git switch -q -c change
+		echo >>d/x.go && git commit -q -am committed
+		echo >>a/testdata/x/x.go; touch 'c/assets/new file.js' README.md; rm e/y.go`)
+	changed := `. scripts/select.sh; echo $(changed_packages 2>/dev/null || echo refused)`
+	for prefix, want := range map[string]string{
+		"":               "./a ./c ./d ./e",
+		"BASE=HEAD; ":    "./a ./c ./e",
+		"BASE=nothing; ": "refused",
+		"BASE=main~1; ":  ". ./a ./b ./c ./d ./e",
+	} {
+		if got := c.must(prefix + changed); got != want {
+			t.Errorf("%sthe changed packages are %q, want %q", prefix, got, want)
+		}
+	}
+}

@@ -1,0 +1,137 @@
+package main
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"holdfast/internal/testkit/suites/table"
+)
+
+// The limits of the report. A CI system may show only the end of the output, so the report is short.
+const (
+	slowestShown  = 10
+	failuresShown = 40 // for each suite
+	messageWidth  = 300
+)
+
+// conclude prints the report. It returns errFailed unless all suites have passed.
+func (r *runner) conclude() (err error) {
+	var tests []testRow
+	for _, o := range r.outcomes {
+		tests = append(tests, o.tests...)
+	}
+	fmt.Println("\n== summary")
+	printSkips(tests)
+	printSlowest(tests)
+	for _, o := range r.outcomes {
+		if o.Verdict == failed {
+			r.printFailure(o)
+		}
+	}
+	fmt.Println("Minutes, and those of the table:")
+	for _, o := range r.outcomes {
+		fmt.Printf("  %-22s %-10s %5.1f %5.1f\n", o.Suite, o.Verdict, o.Minutes, o.expected)
+		if o.Verdict != passed {
+			err = errFailed
+		}
+	}
+	fmt.Printf("  %-33s %5.1f\n", "all, with the set-up", time.Since(r.began).Minutes())
+	count := map[string]int{}
+	for _, t := range tests {
+		count[t.verdict]++
+	}
+	if len(tests) > 0 {
+		fmt.Printf("%d passed, %d failed, %d skipped\n", count["pass"], count["fail"], count["skip"])
+	}
+	return err
+}
+
+// printSkips prints each reason once. Nothing is missing for a test that is skipped "by design".
+func printSkips(tests []testRow) {
+	var firsts []testRow
+	count := map[string]int{}
+	for _, t := range tests {
+		if t.verdict == "skip" && !strings.HasPrefix(t.reason(), "by design: ") {
+			if count[t.reason()]++; count[t.reason()] == 1 {
+				firsts = append(firsts, t)
+			}
+		}
+	}
+	if len(firsts) > 0 {
+		fmt.Println("Skipped:")
+	}
+	for _, t := range firsts {
+		if more := count[t.reason()] - 1; more > 0 {
+			t.name += fmt.Sprintf(" and %d more", more)
+		}
+		fmt.Printf("  %s\n      %.*s\n", t.name, messageWidth, t.reason())
+	}
+}
+
+// printSlowest prints the slowest tests, without subtests.
+func printSlowest(tests []testRow) {
+	tests = slices.DeleteFunc(slices.Clone(tests), func(t testRow) bool {
+		_, test, _ := strings.Cut(t.name, " ")
+		return t.seconds == 0 || test == "" || strings.Contains(test, "/")
+	})
+	slices.SortStableFunc(tests, func(a, b testRow) int { return b.seconds - a.seconds })
+	if len(tests) > 0 {
+		fmt.Println("Slowest:")
+	}
+	for _, t := range tests[:min(len(tests), slowestShown)] {
+		fmt.Printf("%6d s  %s\n", t.seconds, t.name)
+	}
+}
+
+// printFailure prints the failed tests of a suite, and the command that runs it again in the same way.
+func (r *runner) printFailure(o outcome) {
+	fmt.Printf("Failed in %s, whose log is %s:\n", o.Suite, o.log)
+	failures := slices.DeleteFunc(slices.Clone(o.tests), func(t testRow) bool { return t.verdict != "fail" })
+	for _, t := range failures[:min(len(failures), failuresShown)] {
+		fmt.Printf("  %s\n", t.name)
+		for _, message := range t.messages {
+			fmt.Printf("      %.*s\n", messageWidth, message)
+		}
+	}
+	again := fmt.Sprintf("HOLDFAST_SEED=%d make %s", o.Seed, o.Suite)
+	if r.strict {
+		again = "CI=true " + again
+	}
+	fmt.Printf("  To run this suite alone: %s\n", again)
+}
+
+// list prints the suites of each tier, with their last results.
+func list(all table.Table) error {
+	results, err := readResults()
+	if err != nil {
+		return err
+	}
+	fmt.Printf("\"make NAME\" runs a suite. %s has their commands. ~ marks an estimate of the minutes.\n", table.Path)
+	for _, tier := range table.Tiers {
+		suites := all.Tier(tier)
+		fmt.Printf("\n%s: %.0f minutes\n", tier, suites.Minutes())
+		if tier == table.Release {
+			fmt.Println("  all of ci, and")
+			suites = slices.DeleteFunc(suites, func(s table.Suite) bool { return s.In(table.CI) })
+		}
+		// A run with the fixed seed says nothing about the search, nor the search about a fixed seed.
+		last := lastResults(results, func(r result) bool {
+			s, _ := all.Find(r.Suite)
+			return len(s.Tiers) == 1 || (r.By == table.Explore) == (tier == table.Explore)
+		})
+		for _, s := range suites {
+			minutes := fmt.Sprintf("%.1f", s.Minutes)
+			if s.Estimated {
+				minutes = fmt.Sprintf("~%.0f", s.Minutes)
+			}
+			fmt.Printf("  %-22s %5s", s.Name, minutes)
+			if r, ok := last[s.Name]; ok {
+				fmt.Printf("  %-10s %s on %s, seed %d", r.Verdict, r.Began.Format("2006-01-02 15:04"), r.Commit, r.Seed)
+			}
+			fmt.Println()
+		}
+	}
+	return nil
+}

@@ -1,0 +1,159 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"syscall"
+	"time"
+
+	"holdfast/internal/testkit/seed"
+	"holdfast/internal/testkit/suites/table"
+)
+
+// byName takes the place of a tier for suites that the user has named.
+const byName = "name"
+
+// stopTime is how long a suite may clean up after an interrupt, and how long a process that it has left may hold its
+// output open.
+const stopTime = 30 * time.Second
+
+// A runner runs suites, and keeps their outcomes for its report.
+type runner struct {
+	by      string // a tier, or byName
+	strict  bool   // skips and missing needs are failures
+	allowed allowedSkips
+	seed    uint64
+	began   time.Time
+
+	outcomes []outcome
+}
+
+// An outcome is one run of a suite.
+type outcome struct {
+	result
+	expected float64 // the minutes in the table
+	log      string
+	tests    []testRow
+}
+
+func newRunner(by string) (*runner, error) {
+	allowed, errSkips := readAllowedSkips()
+	given, errSeed := seed.Value()
+	strict := os.Getenv("CI") != "" || by != byName && by != table.Check
+	r := &runner{by: by, strict: strict, allowed: allowed, seed: given, began: time.Now()}
+	return r, errors.Join(errSkips, errSeed, os.MkdirAll(directory, 0o755))
+}
+
+// runAll runs the suites one after the other (S1).
+func (r *runner) runAll(ctx context.Context, suites table.Table) {
+	for _, s := range suites {
+		if ctx.Err() == nil {
+			r.run(ctx, s, r.seed)
+		}
+	}
+}
+
+// run runs a suite, records its result, and reports whether it has passed.
+func (r *runner) run(ctx context.Context, s table.Suite, withSeed uint64) bool {
+	o := outcome{
+		result:   result{Suite: s.Name, By: r.by, Seed: withSeed, Commit: treeState().commit, Began: time.Now()},
+		expected: s.Minutes,
+		log:      filepath.Join(directory, s.Name+".log"),
+	}
+	if r.by == table.Explore { // the next run of the suite must not replace the log of a failure
+		o.log = filepath.Join(directory, fmt.Sprintf("%s.%d.log", s.Name, withSeed))
+	}
+	fmt.Printf("== %s\n", s.Name)
+	// If the runner is killed, this line keeps an earlier success from being the last result.
+	o.Verdict = unfinished
+	err := record(o.result)
+	if err == nil {
+		err = r.execute(ctx, s, &o)
+	}
+	switch {
+	case ctx.Err() != nil:
+	case err != nil:
+		o.Verdict = failed
+	default:
+		o.Verdict = passed
+	}
+	if recordErr := record(o.result); recordErr != nil {
+		o.Verdict, err = failed, errors.Join(err, recordErr)
+	}
+	if err != nil && !hasFailure(o.tests) && ctx.Err() == nil {
+		o.tests = append(o.tests, testRow{verdict: "fail", name: "the suite", messages: []string{err.Error()}})
+	}
+	fmt.Printf("== %s %s after %.1f minutes\n", s.Name, o.Verdict, o.Minutes)
+	r.outcomes = append(r.outcomes, o)
+	return o.Verdict == passed
+}
+
+// execute provides what a suite needs, and runs its command. It sets the minutes and the tests of the outcome.
+func (r *runner) execute(ctx context.Context, s table.Suite, o *outcome) (err error) {
+	log, err := os.Create(o.log)
+	if err != nil {
+		return err
+	}
+	defer log.Close()
+	scratch, err := makeScratch()
+	if err != nil {
+		return err
+	}
+	rows := filepath.Join(scratch, "tests")
+	defer func() {
+		// A failed test leaves its servers' logs there. An interrupted one cannot remove its own files.
+		if err == nil || ctx.Err() != nil {
+			_ = os.RemoveAll(scratch)
+		}
+	}()
+	env := append(os.Environ(), "TMPDIR="+scratch, "TEST_RESULTS="+rows, fmt.Sprint("HOLDFAST_SEED=", o.Seed),
+		"MAKEFLAGS=") // flags of the calling make, such as --ignore-errors, must not reach a test that calls make
+	if r.strict {
+		env = append(env, "CI=true")
+	}
+	output := io.MultiWriter(log, os.Stdout)
+	if err := runProgram(ctx, env, output, "scripts/needs.sh", s.Needs...); err != nil {
+		return fmt.Errorf("scripts/needs.sh cannot provide %v: %w", s.Needs, err)
+	}
+	began := time.Now()
+	err = runProgram(ctx, env, output, "bash", "-euo", "pipefail", "-c", ". scripts/commands.sh\n"+s.Command)
+	o.Minutes = time.Since(began).Minutes()
+	tests, errRows := readTestRows(rows)
+	if r.strict {
+		r.allowed.judge(s.Name, tests)
+	}
+	if o.tests = tests; hasFailure(tests) {
+		return errors.New("a test has failed")
+	}
+	return errors.Join(err, errRows)
+}
+
+// makeScratch makes the directory for a suite's temporary files. Its name is short, because it contains Unix sockets.
+// Some tests run programs as other users.
+func makeScratch() (string, error) {
+	dir, err := os.MkdirTemp("", "hf")
+	if err != nil {
+		return "", err
+	}
+	return dir, os.Chmod(dir, os.ModeSticky|0o777)
+}
+
+// runProgram runs a program in a process group of its own, so that an interrupt reaches all its children. No process
+// of the group outlives the call.
+func runProgram(ctx context.Context, env []string, output io.Writer, program string, args ...string) error {
+	cmd := exec.CommandContext(ctx, program, args...)
+	cmd.Env, cmd.Stdout, cmd.Stderr = env, output, output
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGTERM) }
+	cmd.WaitDelay = stopTime
+	if err := cmd.Start(); err != nil {
+		return err
+	}
+	defer func() { _ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }()
+	return cmd.Wait()
+}
