@@ -40,6 +40,8 @@ linters:
           msg: "it tunes the whole process, which an embedded member does not own: move it to cmd"
         - pattern: ^synctest\.Test$
           msg: "it can crash the race detector: use virtualtime.Test"
+        - pattern: ^rand\.(Uint32|Uint64|Int64|Int64N|IntN|N|Perm|Shuffle|Float64)$
+          msg: "a test must make the same choices in each run: use testkit/seed"
 
     godox:
       keywords: [TODO, FIXME, XXX, HACK]
@@ -72,6 +74,10 @@ linters:
         path: _test\.go$|^(bench|cmd|test|internal/cli|internal/testkit)/
       - text: crash the race detector
         path: ^(bench|holdfasttest|internal/testkit/virtualtime)/
+      - text: same choices in each run
+        path-except: _test\.go$
+      - text: same choices in each run
+        path: (^example|bench)_test\.go$
       # Stored values and archives have S2's format, which members of earlier releases must be able to read.
       - text: S2 is superseded
         linters: [staticcheck]
