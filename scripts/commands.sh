@@ -9,13 +9,12 @@
 #
 # It takes the arguments of go test. The runner judges the rows that the program summary appends to $TEST_RESULTS.
 go_test() {
-	local module=. cover=() report=() argument
+	local module=. cover=() report=() argument previous=
 	if [ "$1" = -C ]; then module=$2 && shift 2; fi
 	for argument; do
-		case $argument in
-		-v | -short) report+=("$argument") ;;
-		-run) report+=(-chosen) ;;
-		esac
+		case $argument in -v | -short | -run=*) report+=("$argument") ;; esac
+		[ "$previous" != -run ] || report+=("-run=$argument")
+		previous=$argument
 	done
 	if [ -n "${TEST_COVERAGE:-}" ] && [[ $module == . || $module == test/e2e/browser ]]; then
 		cover=(-coverpkg=holdfast/... -args "-test.gocoverdir=$TEST_COVERAGE")
@@ -30,24 +29,31 @@ go_test() {
 # go_test_alone is go_test for tests with real processes and real time. One package runs at a time, and no compiler runs
 # beside it. All cores compile first.
 go_test_alone() {
-	local module=. packages=() argument
+	local module=. built=() argument
 	if [ "$1" = -C ]; then module=$2 && shift 2; fi
 	for argument; do
-		case $argument in . | ./*) packages+=("$argument") ;; esac
+		case $argument in -race | . | ./*) built+=("$argument") ;; esac
 	done
-	scripts/build.sh
-	GOGC=400 go list -C "$module" -e -export -deps -test "${packages[@]}" >/dev/null
+	CGO_ENABLED=0 scripts/build.sh
+	GOGC=400 go list -C "$module" -e -export -deps -test "${built[@]}" >/dev/null
 	packages_at_once=1 go_test -C "$module" "$@"
 }
 
-# with_race_detector runs go_test with the race detector, which needs cgo. Without the option, each process sleeps for
-# a second at its end.
-with_race_detector() {
+# race_test tests a list of packages with the race detector, which needs cgo. Further arguments are flags for go test.
+race_test() {
+	local only=$1 code=0 alone
+	shift
+	[ -n "$only" ] || return 0
 	if ! command -v "${CC:-gcc}" >/dev/null; then
 		printf 'skip\t0\tthe race detector\tit needs a C compiler: apt install gcc\n' >>"${TEST_RESULTS:-/dev/stderr}"
 		return
 	fi
-	CGO_ENABLED=1 GORACE="atexit_sleep_ms=0 ${GORACE:-}" "$1" -race "${@:2}"
+	# Without this option, each process sleeps for a second at its end.
+	local -x CGO_ENABLED=1 GORACE="atexit_sleep_ms=0 ${GORACE:-}"
+	go_test -race "$@" -skip "$marked" $only || code=1
+	alone=$(marked_packages | chosen)
+	[ -z "$alone" ] || go_test_alone -race "$@" -run "$marked" $alone || code=1
+	return "$code"
 }
 
 # with_cgo_binary runs a command whose tests start a binary with cgo, which users can ask for.
@@ -90,7 +96,7 @@ slow_tests() {
 # process_tests runs the tests whose names end in Integration.
 process_tests() {
 	local packages
-	packages=$(packages_with "^func (Test|Fuzz|Example)\w*Integration\(" | without "$proxies" "$lint" | chosen)
+	packages=$(marked_packages | without "$proxies" "$lint" | chosen)
 	[ -z "$packages" ] || go_test_alone -run "$marked" $packages
 }
 
@@ -100,7 +106,7 @@ process_tests() {
 race_tests() {
 	local packages
 	packages=$({ echo ./internal/daemon && concurrent_packages; } | awk '!seen[$0]++' | without ./internal/state/machine | chosen)
-	[ -z "$packages" ] || with_race_detector go_test -short $packages
+	race_test "$packages" -short
 }
 
 # changed_tests runs the slow and race tests of the changed packages. It goes on after a failure.
@@ -116,6 +122,8 @@ changed_tests() {
 		module=$(module_of "$package")
 		if grep -qxF "$module" <<<"$tested_modules"; then
 			go_test_alone -C "$module" ".${package#"$module"}" || code=1
+		elif [ "$module" != . ]; then
+			echo "$package is not tested here. test/suites.txt has its suites."
 		fi
 	done
 	return "$code"

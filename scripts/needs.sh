@@ -85,6 +85,7 @@ provide() {
 		mkdir -p bin
 		ln -sfn "$folder" bin/linter
 		;;
+	newer-go) [ "$(go env GOTOOLCHAIN)" != local ] || lacks "This needs a newer Go. GOTOOLCHAIN=auto lets go fetch it." ;;
 	gcc) scripts/packages.sh gcc libc6-dev ;;
 	tools) scripts/packages.sh curl git openssl ;;
 	etcd) [ -d "$debian_etcd" ] || unpack_etcd || lacks "Debian's etcd is not available. The tests that need it are skipped." ;;

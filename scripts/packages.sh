@@ -10,7 +10,7 @@ for package in "$@"; do
 done
 [ ${#missing[@]} -gt 0 ] || exit 0
 if [ "$(id -u)" != 0 ] || ! command -v apt-get >/dev/null; then
-	echo "Tests that need these Debian packages are skipped: apt install ${missing[*]}" >&2
+	echo "Some tests need Debian packages that only root can install: apt install ${missing[*]}" >&2
 	[ -z "${CI:-}" ]
 	exit 0
 fi

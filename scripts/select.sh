@@ -38,6 +38,8 @@ packages_with() {
 	done
 }
 
+marked_packages() { packages_with '^func (Test|Fuzz|Example)\w*Integration\('; }
+
 # concurrent_packages lists the packages for the race detector. They are found by their code, so that a new one cannot be
 # forgotten: all that start goroutines, and all that guard state with package sync. Helpers for tests are left out,
 # except the public one.

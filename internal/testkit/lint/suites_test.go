@@ -60,10 +60,14 @@ func TestSuitesNameWhatExists(t *testing.T) {
 	}
 	needs := textOf(t, "scripts/needs.sh")
 	for _, s := range readSuites(t) {
-		// The tests of that script are etcd's, and it refuses a pattern without a match.
-		if !strings.Contains(s.Command, "scripts/etcd-e2e.sh") {
-			for _, test := range namesIn(s.Command, `\b(Test\w+)`) {
-				if !inCode("\nfunc " + test) {
+		for line := range strings.Lines(s.Command) {
+			end := ""
+			if strings.Contains(line, "$'") { // the pattern has whole names
+				end = "("
+			}
+			for _, test := range namesIn(line, `\b(Test\w+)`) {
+				// The tests of that script are etcd's, and it refuses a pattern without a match.
+				if !inCode("\nfunc "+test+end) && !strings.HasPrefix(line, "scripts/etcd-e2e.sh") {
 					t.Errorf("%s runs %s, which does not exist", s.Name, test)
 				}
 			}

@@ -1,6 +1,6 @@
 // Command suites runs the suites of test/suites.txt. scripts/suites.sh starts it in the root of the checkout.
 //
-//	S1  One suite runs at a time, and a failed one does not stop the others. None gets a second try.
+//	S1  One suite runs at a time in a checkout, and a failed one does not stop the others. None gets a second try.
 //	S2  A suite fails if its command fails, or if a test fails. If CI is set, so does a skip that is not allowed.
 //	S3  Only "explore" draws seeds. Every other command has the fixed one, or that of HOLDFAST_SEED.
 //	S4  A tier always runs all its suites. No earlier result stands in for one.
@@ -22,9 +22,7 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
-	"regexp"
 	"slices"
-	"strings"
 	"syscall"
 
 	"holdfast/internal/testkit/suites/table"
@@ -34,7 +32,8 @@ import (
 var errFailed = errors.New("a suite has failed")
 
 func main() {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
+	// Ctrl-C also ends the reader of a pipe, such as tee. SIGPIPE must not end the runner before a suite has cleaned up.
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGPIPE)
 	defer stop()
 	switch err := command(ctx, os.Args[1:]); {
 	case ctx.Err() != nil:
@@ -105,38 +104,5 @@ func runTier(ctx context.Context, all table.Table, tier string) error {
 		return errors.New("the files have changed during the check, so its result holds for no commit")
 	}
 	fmt.Printf("The release check has passed on %s.\n", before.commit)
-	return nil
-}
-
-// setting matches a variable that a command of the table sets.
-var setting = regexp.MustCompile(`\b([A-Z][A-Z0-9_]+)=`)
-
-// refuseSettings returns an error if a variable could make a suite test less, or test another binary. Those are the
-// variables of Holdfast, and all that some suite sets.
-func refuseSettings(all table.Table) error {
-	var known, found []string
-	for _, s := range all {
-		for _, match := range setting.FindAllStringSubmatch(s.Command, -1) {
-			known = append(known, match[1])
-		}
-	}
-	for _, entry := range os.Environ() {
-		name, _, _ := strings.Cut(entry, "=")
-		if strings.HasPrefix(name, "HOLDFAST_") || slices.Contains(known, name) {
-			found = append(found, name)
-		}
-	}
-	if len(found) > 0 {
-		return fmt.Errorf("unset %s, which could change what the suites test", strings.Join(found, ", "))
-	}
-	return nil
-}
-
-// requireRoot returns an error now if a suite would fail hours later for lack of root.
-func requireRoot(chosen table.Table) error {
-	i := slices.IndexFunc(chosen, func(s table.Suite) bool { return slices.Contains(s.Needs, "root") })
-	if i >= 0 && os.Geteuid() != 0 {
-		return fmt.Errorf("the suite %s needs root", chosen[i].Name)
-	}
 	return nil
 }

@@ -54,6 +54,7 @@ func newCheckout(t *testing.T) checkout {
 		printf '#!/bin/sh\n` + asRunner + `=1 exec "%s" "$@"\n' "$runner" >scripts/suites.sh
 		printf '#!/bin/sh\n[ ! -e "bin/lacks-$1" ]\n' >scripts/needs.sh
 		echo 'note() { echo $1 >>bin/ran; echo $HOLDFAST_SEED >>bin/seeds; . bin/$1; }' >scripts/commands.sh
+		echo 'os.Getenv("PEER"); os.Getenv("HOME")' >test/a_test.go
 		touch bin/{one,two,three,four}
 		chmod +x scripts/*.sh
 		printf '/bin/\n/tmp/\n' >.gitignore
@@ -169,6 +170,20 @@ func TestInterrupt(t *testing.T) {
 	c.expect("make suites", succeeds, "", `one +0.1 +passed`, `two +0.1 +unfinished`, `three +~9\n`)
 }
 
+// A suite can clean up although nobody reads its output any more.
+func TestInterruptBehindAPipe(t *testing.T) {
+	c := newCheckout(t)
+	c.must(`echo 'trap "for i in {1..2000}; do echo cleaning; done; touch bin/clean" EXIT
+		while :; do echo working; done' >bin/one`)
+	c.expect("make one | grep -q working; ls bin/clean; rmdir tmp", succeeds, "one")
+}
+
+func TestOneRunnerAtATime(t *testing.T) {
+	c := newCheckout(t)
+	c.must("echo 'make two' >bin/one")
+	c.expect("make one", fails, "one", "another suite is running")
+}
+
 // The search draws new seeds, repeats only what passes, and prints a command with the seed of a failure.
 func TestExplore(t *testing.T) {
 	c := newCheckout(t)
@@ -178,9 +193,13 @@ func TestExplore(t *testing.T) {
 	if len(seeds) != 3 {
 		t.Fatalf("the seeds are %v, want three", seeds)
 	}
+	c.expect("make suites", succeeds, "", "these failures:\n +"+advice(report)+"$")
 	c.expect(advice(report), succeeds, "four")
 	if again := c.must("cat bin/seeds"); again != seeds[2] {
 		t.Errorf("%q has the seed %s, want %s", advice(report), again, seeds[2])
+	}
+	if list := c.must("make suites"); strings.Contains(list, "failures") {
+		t.Errorf("the seed has passed since, but is listed:\n%s", list)
 	}
 	c.must("echo false | tee bin/three >bin/four")
 	c.expect("make explore WITHOUT=idle", fails, "four")
@@ -197,6 +216,8 @@ func TestMistakesAreRefusedFirst(t *testing.T) {
 	for command, message := range map[string]string{
 		"make release-check TWO_SIZE=0":          "unset TWO_SIZE",
 		"HOLDFAST_BINARY=old make release-check": "unset HOLDFAST_BINARY",
+		"PEER=etcd make release-check":           "unset PEER,",
+		"GOFLAGS=-run=None make release-check":   "unset -run=None in GOFLAGS",
 		"HOLDFAST_SEED=2 make explore":           "unset HOLDFAST_SEED",
 		"HOLDFAST_SEED=x make one":               "HOLDFAST_SEED",
 		"make explore MINUTES=1h":                "positive number",

@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 	"time"
@@ -96,6 +97,9 @@ func (r *runner) printFailure(o outcome) {
 		}
 	}
 	again := fmt.Sprintf("HOLDFAST_SEED=%d make %s", o.Seed, o.Suite)
+	if base := os.Getenv("BASE"); base != "" {
+		again += " BASE='" + base + "'"
+	}
 	if r.strict {
 		again = "CI=true " + again
 	}
@@ -133,5 +137,21 @@ func list(all table.Table) error {
 			fmt.Println()
 		}
 	}
+	printFailedSeeds(results)
 	return nil
+}
+
+// printFailedSeeds prints the failures of searches that have not passed with their seed since. A success with another
+// seed must not hide them.
+func printFailedSeeds(results []result) {
+	heading := "\nThe search has found these failures:\n"
+	for i, r := range results {
+		mended := slices.ContainsFunc(results[i:], func(later result) bool {
+			return later.Suite == r.Suite && later.Seed == r.Seed && later.Verdict == passed
+		})
+		if r.By == table.Explore && r.Verdict == failed && !mended {
+			fmt.Printf("%s  CI=true HOLDFAST_SEED=%d make %s\n", heading, r.Seed, r.Suite)
+			heading = ""
+		}
+	}
 }

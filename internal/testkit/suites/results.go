@@ -72,8 +72,7 @@ func lastResults(results []result, counts func(result) bool) map[string]result {
 	return last
 }
 
-// writeDurations writes the minutes of each suite's last success into the table. It leaves out "make check", whose
-// time depends on the change.
+// writeDurations writes the minutes of each suite's last success into the table.
 func writeDurations() error {
 	results, errResults := readResults()
 	text, errTable := os.ReadFile(table.Path)
@@ -81,9 +80,10 @@ func writeDurations() error {
 		return err
 	}
 	minutes := map[string]float64{}
-	for name, r := range lastResults(results, func(r result) bool { return r.Verdict == passed && r.By != table.Check }) {
+	for name, r := range lastResults(results, func(r result) bool { return r.Verdict == passed }) {
 		minutes[name] = r.Minutes
 	}
+	delete(minutes, "changed") // its time depends on the change
 	return os.WriteFile(table.Path, []byte(table.WithMinutes(string(text), minutes)), 0o644)
 }
 

@@ -46,7 +46,22 @@ func newRunner(by string) (*runner, error) {
 	given, errSeed := seed.Value()
 	strict := os.Getenv("CI") != "" || by != byName && by != table.Check
 	r := &runner{by: by, strict: strict, allowed: allowed, seed: given, began: time.Now()}
-	return r, errors.Join(errSkips, errSeed, os.MkdirAll(directory, 0o755))
+	return r, errors.Join(errSkips, errSeed, lockCheckout())
+}
+
+// lockCheckout keeps other runners out until this process ends (S1). Its children do not inherit the lock.
+func lockCheckout() error {
+	if err := os.MkdirAll(directory, 0o755); err != nil {
+		return err
+	}
+	descriptor, err := syscall.Open(directory, syscall.O_RDONLY|syscall.O_CLOEXEC, 0)
+	if err == nil {
+		err = syscall.Flock(descriptor, syscall.LOCK_EX|syscall.LOCK_NB)
+	}
+	if errors.Is(err, syscall.EWOULDBLOCK) {
+		return errors.New("another suite is running in this checkout")
+	}
+	return err
 }
 
 // runAll runs the suites one after the other (S1).
@@ -116,7 +131,7 @@ func (r *runner) execute(ctx context.Context, s table.Suite, o *outcome) (err er
 	if r.strict {
 		env = append(env, "CI=true")
 	}
-	output := io.MultiWriter(log, os.Stdout)
+	output := io.MultiWriter(log, screen{})
 	if err := runProgram(ctx, env, output, "scripts/needs.sh", s.Needs...); err != nil {
 		return fmt.Errorf("scripts/needs.sh cannot provide %v: %w", s.Needs, err)
 	}
@@ -131,6 +146,14 @@ func (r *runner) execute(ctx context.Context, s table.Suite, o *outcome) (err er
 		return errors.New("a test has failed")
 	}
 	return errors.Join(err, errRows)
+}
+
+// screen is the standard output. It ignores errors, so that a suite can still print while it cleans up.
+type screen struct{}
+
+func (screen) Write(text []byte) (int, error) {
+	_, _ = os.Stdout.Write(text)
+	return len(text), nil
 }
 
 // makeScratch makes the directory for a suite's temporary files. Its name is short, because it contains Unix sockets.

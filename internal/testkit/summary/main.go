@@ -22,16 +22,24 @@ import (
 
 // options say how go test was called.
 type options struct {
-	verbose bool // all output is printed as it arrives
-	short   bool // skips get no row, because other suites run those tests
-	chosen  bool // a pattern has chosen the tests, so it is a failure if there are none
+	verbose bool   // all output is printed as it arrives
+	short   bool   // skips get no row, because other suites run those tests
+	pattern string // of -run
+}
+
+// missesTests reports whether the pattern has matched nothing in a package, as after a test was renamed or moved. go test
+// succeeds then. A pattern with a slash must match a subtest.
+func (o options) missesTests(events []event) bool {
+	return o.pattern != "" && !slices.ContainsFunc(events, func(e event) bool {
+		return e.Test != "" && (strings.Contains(e.Test, "/") || !strings.Contains(o.pattern, "/"))
+	})
 }
 
 func main() {
 	var o options
 	flag.BoolVar(&o.verbose, "v", false, "go test has -v")
 	flag.BoolVar(&o.short, "short", false, "go test has -short")
-	flag.BoolVar(&o.chosen, "chosen", false, "go test has -run")
+	flag.StringVar(&o.pattern, "run", "", "the pattern of go test")
 	if flag.Parse(); flag.NArg() != 1 {
 		log.Fatal("usage: go test -json | summary [FLAG...] FILE")
 	}
@@ -138,12 +146,11 @@ func (o options) report(end event, events []event, out, results io.Writer) {
 			}
 		}
 	}
+	if end.Action != "fail" && o.missesTests(events) {
+		fmt.Fprintf(&rows, "fail\t0\t%s\tno test matches %s\n", name, o.pattern)
+	}
 	switch end.Action {
 	case "pass":
-		// go test succeeds if its pattern matches nothing, as it does after a test was renamed or moved.
-		if o.chosen && len(runs) == 0 {
-			fmt.Fprintf(&rows, "fail\t0\t%s\tno test matches the pattern\n", name)
-		}
 		for line := range strings.Lines(own.text.String()) {
 			if strings.HasPrefix(line, "ok  \t") {
 				text.WriteString(line)

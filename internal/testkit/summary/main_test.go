@@ -84,7 +84,7 @@ func TestOptions(t *testing.T) {
 	const input = `{"Action": "output", "Package": "a", "Test": "TestA", "Output": "    a_test.go:1: long\n"}
 {"Action": "skip", "Package": "a", "Test": "TestA"}
 {"Action": "pass", "Package": "a"}
-{"Action": "pass", "Package": "empty"}
+{"Action": "skip", "Package": "empty"}
 `
 	const skipped = "skip\t0\ta TestA\tlong\n"
 	for _, c := range []struct {
@@ -94,7 +94,8 @@ func TestOptions(t *testing.T) {
 		{options{}, "", skipped},
 		{options{verbose: true}, "    a_test.go:1: long\n", skipped},
 		{options{short: true}, "", ""},
-		{options{chosen: true}, "", skipped + "fail\t0\tempty\tno test matches the pattern\n"},
+		{options{pattern: "A"}, "", skipped + "fail\t0\tempty\tno test matches A\n"},
+		{options{pattern: "A/b"}, "", skipped + "fail\t0\ta\tno test matches A/b\nfail\t0\tempty\tno test matches A/b\n"},
 	} {
 		var out, results strings.Builder
 		err := c.summarize(strings.NewReader(input), &out, &results)
