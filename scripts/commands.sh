@@ -146,6 +146,15 @@ upgrade_from() {
 	return "$code"
 }
 
+# copy_checkout copies the files that git does not ignore into a new directory.
+copy_checkout() {
+	local file
+	mkdir "$1"
+	git ls-files -z --cached --others --exclude-standard |
+		while IFS= read -r -d '' file; do [ ! -e "$file" ] || printf '%s\0' "$file"; done |
+		tar --null -T - -cf - | tar -xf - -C "$1"
+}
+
 # must_fail succeeds only if a command fails, and prints the extended regular expression $1. It shows that a check can
 # fail, and that it does so for the right reason.
 must_fail() {

@@ -8,12 +8,11 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 root=$PWD
-. scripts/environment.sh # so the copy shares the build cache with "make test"
+. scripts/commands.sh # so the copy shares the build cache with "make test"
 
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
-mkdir "$work/tree"
-git ls-files -z --cached --others --exclude-standard | tar --null --ignore-failed-read -T - -cf - | tar -xf - -C "$work/tree"
+copy_checkout "$work/tree"
 cd "$work/tree"
 
 # try prints the verdict on a patch, and fails unless a test has caught its fault.

@@ -40,6 +40,7 @@
 //	B12 The floor is a program with the physical work of a cluster and no store: the same
 //	    connections, one sync for each member and batch, the answers and the events. It gets the same
 //	    load, without conflicts. Where clients wait for their answers, it reaches a higher rate.
+//	    No mark depends on it, so it runs once, however often the row is repeated.
 //
 // The machine should do nothing else meanwhile.
 package rows
@@ -332,7 +333,7 @@ func measure(ctx context.Context, s settings, dir string, compared []systems.Sys
 		}
 		for repeat := range s.repeatsOf(row) {
 			order := slices.Clone(compared)
-			if row.floor {
+			if row.floor && repeat == 0 {
 				order = append(order, floor)
 			}
 			if repeat%2 == 1 {

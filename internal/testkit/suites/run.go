@@ -8,6 +8,8 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
+	"strings"
 	"syscall"
 	"time"
 
@@ -123,7 +125,7 @@ func (r *runner) execute(ctx context.Context, s table.Suite, o *outcome) (err er
 	defer func() {
 		// A failed test leaves its servers' logs there. An interrupted one cannot remove its own files.
 		if err == nil || ctx.Err() != nil {
-			_ = os.RemoveAll(scratch)
+			removeScratch(scratch)
 		}
 	}()
 	env := append(os.Environ(), "TMPDIR="+scratch, "TEST_RESULTS="+rows, fmt.Sprint("HOLDFAST_SEED=", o.Seed),
@@ -164,6 +166,21 @@ func makeScratch() (string, error) {
 		return "", err
 	}
 	return dir, os.Chmod(dir, os.ModeSticky|0o777)
+}
+
+// removeScratch removes such a directory. An interrupted test can have left file systems mounted in it. If one of them
+// stays, nothing is removed, because it could have other files than the test's.
+func removeScratch(dir string) {
+	mounts, _ := os.ReadFile("/proc/self/mounts") // tests mount nothing on systems without it
+	for _, line := range slices.Backward(strings.Split(string(mounts), "\n")) {
+		if columns := strings.Fields(line); len(columns) > 1 && strings.HasPrefix(columns[1], dir+"/") {
+			if out, err := exec.Command("umount", "--lazy", columns[1]).CombinedOutput(); err != nil {
+				fmt.Printf("%s stays: %v: %s\n", dir, err, out)
+				return
+			}
+		}
+	}
+	_ = os.RemoveAll(dir)
 }
 
 // runProgram runs a program in a process group of its own, so that an interrupt reaches all its children. No process
