@@ -16,14 +16,15 @@ var (
 	setByTable = regexp.MustCompile(`\b([A-Z][A-Z0-9_]+)=`)
 	readByTest = regexp.MustCompile(`(Getenv|LookupEnv|romEnv)\((t, )?"([A-Z][A-Z0-9_]+)"`)
 
-	ordinaryVariables = []string{"CI", "HOME", "PATH"}
+	ordinaryVariables = []string{"HOME", "PATH"}
 	// buildFlags may be in GOFLAGS. Others, such as -run, -short or -tags, could change the tests.
 	buildFlags = []string{"-buildvcs", "-gcflags", "-mod", "-modcacherw", "-p", "-trimpath", "-vet"}
 )
 
 // refuseSettings returns an error if the environment could make a suite test less, or test another program.
 func refuseSettings(all table.Table) error {
-	code, err := exec.Command("git", "grep", "-ohE", readByTest.String(), "--", "*_test.go", "internal/testkit").Output()
+	code, err := exec.Command("git", "grep", "-ohE", readByTest.String(), "--",
+		"*_test.go", "internal/testkit", ":!internal/testkit/suites").Output()
 	if err != nil {
 		return fmt.Errorf("this needs a checkout of git, whose tests it searches for their settings: %w", err)
 	}
