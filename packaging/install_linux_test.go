@@ -152,7 +152,7 @@ func TestEtcdNames(t *testing.T) {
 	const names = "/packages/holdfast-etcd_1.0.0_all.deb"
 	for _, theirs := range []string{"etcd-client", "etcd-server"} {
 		if exec.Command("dpkg", "--status", theirs).Run() != nil {
-			continue
+			t.Skip("it needs etcd's packages: apt install etcd-client etcd-server")
 		}
 		if out, err := exec.Command("dpkg", "--install", names).CombinedOutput(); err == nil {
 			t.Errorf("it is installed beside %s:\n%s", theirs, out)

@@ -107,6 +107,7 @@ provide() {
 	proxies) scripts/packages.sh nginx-light haproxy caddy ;;
 	file-systems) scripts/packages.sh e2fsprogs xfsprogs btrfs-progs ;;
 	chromium) scripts/packages.sh chromium libnss3-tools openssl ;;
+	installed-etcd) scripts/packages.sh etcd-client etcd-server ;;
 	rpm) scripts/packages.sh rpm systemd ;;
 	qemu) scripts/packages.sh qemu-user ;;
 	postgresql) scripts/packages.sh patroni postgresql openssl ;;

@@ -16,7 +16,7 @@ func TestDebianEtcdctl(t *testing.T) {
 	if testing.Short() {
 		t.Skip("a long test")
 	}
-	const etcdctl = "/usr/bin/etcdctl"
+	const etcdctl = "etcdctl" // scripts/environment.sh puts it on the PATH
 	if words, err := exec.Command(etcdctl, "version").CombinedOutput(); err != nil || !strings.Contains(string(words), "etcdctl version: 3.4") {
 		t.Skipf("this needs %s of etcd 3.4 (Debian: apt install etcd-client): %v", etcdctl, err)
 	}
