@@ -41,7 +41,7 @@ go_test_alone() {
 
 # race_test tests a list of packages with the race detector, which needs cgo. Further arguments are flags for go test.
 race_test() {
-	local only=$1 code=0 alone
+	local only=$1 code=0
 	shift
 	[ -n "$only" ] || return 0
 	if ! command -v "${CC:-gcc}" >/dev/null; then
@@ -51,8 +51,7 @@ race_test() {
 	# Without this option, each process sleeps for a second at its end.
 	local -x CGO_ENABLED=1 GORACE="atexit_sleep_ms=0 ${GORACE:-}"
 	go_test -race "$@" -skip "$marked" $only || code=1
-	alone=$(marked_packages | chosen)
-	[ -z "$alone" ] || go_test_alone -race "$@" -run "$marked" $alone || code=1
+	marked_tests -race "$@" || code=1
 	return "$code"
 }
 
@@ -93,11 +92,15 @@ slow_tests() {
 	with_h2spec test_both "$(split_packages | chosen)" -skip "$marked|$(quick_pattern)" "$(slow_packages | chosen)"
 }
 
-# process_tests runs the tests whose names end in Integration.
-process_tests() {
-	local packages
-	packages=$(marked_packages | without "$proxies" "$lint" | chosen)
-	[ -z "$packages" ] || go_test_alone -run "$marked" $packages
+# marked_tests runs the tests whose names end in Integration. Its arguments are flags for go test.
+marked_tests() {
+	local found untimed timed code=0
+	found=$(marked_packages | without "$proxies" "$lint" | chosen)
+	untimed=$(only=$found chosen <<<"$untimed_packages")
+	timed=$(without $untimed_packages <<<"$found")
+	[ -z "$untimed" ] || go_test "$@" -run "$marked" $untimed || code=1
+	[ -z "$timed" ] || go_test_alone "$@" -run "$marked" $timed || code=1
+	return "$code"
 }
 
 # race_tests runs the race detector with -short. Other suites run the same tests at full length. The machine has a
@@ -115,7 +118,7 @@ changed_tests() {
 	only=$(changed_packages)
 	echo "Changed packages:" ${only:-none}
 	slow_tests || code=1
-	process_tests || code=1
+	marked_tests || code=1
 	race_tests || code=1
 	for package in $(chosen <<<"$proxies"); do go_test_alone "$package" || code=1; done
 	for package in $only; do
