@@ -6,7 +6,7 @@ marked='Integration$' # the names of the tests that run alone
 # The marked tests of these packages are long, but do not depend on real time, so they run side by side. The longest
 # come first.
 untimed_packages=$(printf './internal/%s\n' testkit/{month,sim} cluster/integrity/digest cli/admin \
-	state/{machine,mvcc} storage/{store,wal})
+	state/{machine,mvcc} storage/wal)
 proxies=./internal/testkit/reverseproxy
 lint=./internal/testkit/lint
 # The nested modules whose tests CI runs.

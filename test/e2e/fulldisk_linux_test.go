@@ -324,33 +324,71 @@ func (c *volumeCluster) takenByStores() (taken []int64) {
 }
 
 // compactUntilFreed compacts the history of a store without keys. The alarm must end, and each file system must get
-// back most of what the full store has taken.
+// back most of what the full store has taken. The deletions of the compacted revision itself stay, because a watch may
+// start there. One request can have deleted all keys, so they can be large. The next compaction must free them too.
 func (c *volumeCluster) compactUntilFreed(filled []int64) {
+	c.t.Helper()
+	kept := c.deletionBytesAt(c.compact())
+	if c.random.IntN(2) == 0 {
+		c.killOne(time.Second)
+	}
+	c.awaitSpace(filled, kept)
+	c.until("write again", func(ctx context.Context) error {
+		_, err := c.client.Put(ctx, "large", strings.Repeat("x", 100_000))
+		return err
+	})
+	c.compact()
+	c.awaitSpace(filled, 0)
+}
+
+// compact compacts at the current revision, and returns it.
+func (c *volumeCluster) compact() (revision int64) {
 	c.t.Helper()
 	c.until("compact", func(ctx context.Context) error {
 		r, err := c.client.Get(ctx, "none")
 		if err == nil {
-			_, err = c.client.Compact(ctx, r.Header.Revision)
+			revision = r.Header.Revision
+			_, err = c.client.Compact(ctx, revision)
 		}
 		if errors.Is(err, rpctypes.ErrCompacted) {
 			return nil
 		}
 		return err
 	})
-	if c.random.IntN(2) == 0 {
-		c.killOne(time.Second)
-	}
-	c.until("get the space back", func(ctx context.Context) error {
+	return revision
+}
+
+// deletionBytesAt returns the retained data of a revision's deletions, as docs/operations/sizing.md counts it.
+func (c *volumeCluster) deletionBytesAt(revision int64) (bytes int64) {
+	c.t.Helper()
+	c.until("watch the compacted revision", func(ctx context.Context) error {
+		r, open := <-c.client.Watch(ctx, "", clientv3.WithPrefix(), clientv3.WithRev(revision))
+		if !open || r.Err() != nil {
+			return errors.Join(errors.New("the watch has ended"), r.Err())
+		}
+		for _, e := range r.Events {
+			if e.Type == clientv3.EventTypeDelete && e.Kv.ModRevision == revision {
+				bytes += int64(2*len(e.Kv.Key) + 70)
+			}
+		}
+		return nil
+	})
+	return bytes
+}
+
+// awaitSpace waits until each store takes little more than its retained data.
+func (c *volumeCluster) awaitSpace(filled []int64, retained int64) {
+	c.t.Helper()
+	c.until("get the space back", func(context.Context) error {
 		for i, taken := range c.takenByStores() {
 			// A store that is far from its reserve may keep some garbage.
-			if taken > filled[i]/4+c.reserve/2 {
+			if taken > retained+filled[i]/4+c.reserve/2 {
 				return fmt.Errorf("the store of %s took %d bytes, and takes %d", c.Members[i], filled[i], taken)
 			}
 		}
-		_, err := c.client.Put(ctx, "large", strings.Repeat("x", 100_000))
-		return err
+		return nil
 	})
-	c.t.Logf("the stores took %d bytes, and take %d", filled, c.takenByStores())
+	c.t.Logf("the stores took %d bytes, and take %d, of which %d are retained", filled, c.takenByStores(), retained)
 }
 
 // terminate stops a member with SIGTERM. If it has ended by itself instead, it must have said that it lacks space.
