@@ -70,12 +70,22 @@ func watchesResume(t *testing.T, member, endpoint string) {
 		do(root.Put(ctx, "other", ""))
 		do(root.Compact(ctx, must[*clientv3.PutResponse](t)(root.Put(ctx, "other", "")).Header.Revision))
 	}
+	deliversOn := func(key, value string) {
+		t.Helper()
+		do(root.Put(ctx, key, value))
+		if r := next(key); len(r.Events) != 1 || string(r.Events[0].Kv.Value) != value {
+			t.Fatalf("%s: the permitted watch of %q gets %v, %v", value, key, r.Events, r.Err())
+		}
+	}
 	delivers := func(value string) {
 		t.Helper()
-		do(root.Put(ctx, "kept", value))
-		if r := next("kept"); len(r.Events) != 1 || string(r.Events[0].Kv.Value) != value {
-			t.Fatalf("%s: the permitted watch gets %v, %v", value, r.Events, r.Err())
-		}
+		deliversOn("kept", value)
+	}
+	// clientv3 resumes one watcher after the other. A compaction in between would rightly end the second.
+	bothDeliver := func(value string) {
+		t.Helper()
+		deliversOn("kept", value)
+		deliversOn("lost", value)
 	}
 	ends := func(key string, reason error) {
 		t.Helper()
@@ -87,10 +97,10 @@ func watchesResume(t *testing.T, member, endpoint string) {
 	compact()
 	do(root.AuthEnable(ctx))
 	root = as(member, "root")
-	delivers("after authentication is enabled")
+	bothDeliver("after authentication is enabled")
 	compact()
 	do(root.UserChangePassword(ctx, "alice", "p"))
-	delivers("after the password is set again")
+	bothDeliver("after the password is set again")
 	do(root.RoleRevokePermission(ctx, "alice", "lost", ""))
 	delivers("after a revocation")
 	compact()
