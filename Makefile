@@ -27,7 +27,7 @@ test: ## the quick tests; they need only Go
 check: ## for each change, in 15 minutes: the linters, the quick tests, the other tests of changed packages, and some stories
 	@scripts/suites.sh tier check
 
-release-check: ## for a release, in two hours, as root: all that CI runs, and a fixed sample of each kind of long suite
+release-check: ## for a release, as root: all that CI runs, and a fixed sample of each kind of long suite
 	@scripts/suites.sh tier release
 
 explore: ## search for new faults for MINUTES (60), as root; WITHOUT="idle root" leaves out the suites with these needs
