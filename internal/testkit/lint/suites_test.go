@@ -13,7 +13,7 @@ import (
 
 // budgets has the minutes that the suites of a tier may take together. The aim for the release check is 120.
 // Its budget is what it takes today, so that it cannot grow.
-var budgets = map[string]float64{table.Check: 15, table.Release: 134}
+var budgets = map[string]float64{table.Check: 15, table.Release: 131}
 
 // longestSearch is the default of MINUTES. "make explore" would never start a longer suite.
 const longestSearch = 60
