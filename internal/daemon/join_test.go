@@ -151,9 +151,9 @@ func command(members []*membertest.Member, args ...string) (code int, output str
 	return code, out.String()
 }
 
-// TestReplace checks that one command replaces a dead member by a new one while clients write, and
+// TestReplaceIntegration checks that one command replaces a dead member by a new one while clients write, and
 // that the command can be interrupted and repeated.
-func TestReplace(t *testing.T) {
+func TestReplaceIntegration(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
 		t.Skip("a long test")
@@ -267,9 +267,9 @@ func testDiscoveryByDNS(t *testing.T) {
 	}
 }
 
-// TestDiscoveryThroughACluster checks that members find each other through another cluster, and
+// TestDiscoveryThroughAClusterIntegration checks that members find each other through another cluster, and
 // that an additional member is refused.
-func TestDiscoveryThroughACluster(t *testing.T) {
+func TestDiscoveryThroughAClusterIntegration(t *testing.T) {
 	t.Parallel()
 	service := membertest.NewCluster(t, 1)
 	service.Start(service.Members...)

@@ -13,10 +13,10 @@ import (
 	"holdfast/internal/testkit/servertest"
 )
 
-// TestPeerTLS checks connections between members with certificates of one authority, with generated
+// TestPeerTLSIntegration checks connections between members with certificates of one authority, with generated
 // certificates, and over unix sockets. If client certificates are required, a member without one
 // must be refused.
-func TestPeerTLS(t *testing.T) {
+func TestPeerTLSIntegration(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	ca := servertest.NewAuthority(t)

@@ -158,8 +158,8 @@ func purge(ctx context.Context, c *clientv3.Client) (*holdfastpb.PurgeResponse, 
 	return holdfastpb.NewClusterClient(c.ActiveConnection()).Purge(ctx, &holdfastpb.PurgeRequest{})
 }
 
-// TestPurgeCluster purges three members while clients write.
-func TestPurgeCluster(t *testing.T) {
+// TestPurgeClusterIntegration purges three members while clients write.
+func TestPurgeClusterIntegration(t *testing.T) {
 	t.Parallel()
 	c := membertest.NewCluster(t, 3)
 	c.Start(c.Members...)

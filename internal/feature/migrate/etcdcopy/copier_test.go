@@ -129,8 +129,8 @@ func TestLostCluster(t *testing.T) {
 	}))
 }
 
-// TestWithUsers: where authentication is enabled, the command needs root, and the file follows changes of passwords.
-func TestWithUsers(t *testing.T) {
+// TestWithUsersIntegration: where authentication is enabled, the command needs root, and the file follows changes of passwords.
+func TestWithUsersIntegration(t *testing.T) {
 	s := servertest.Start(t, "--bcrypt-cost=4", "--auth-token-ttl=1")
 	c := servertest.Client(t, s.Endpoint())
 	_, err := c.UserAdd(t.Context(), "root", "r")

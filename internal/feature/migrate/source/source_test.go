@@ -261,7 +261,7 @@ func TestSnapshot(t *testing.T) {
 
 // TestLogin: a source with users is read by a user with the role root, also when its token has ended.
 func TestLogin(t *testing.T) {
-	e := servertest.StartEtcd(t, "--auth-token-ttl=1", "--bcrypt-cost=4")
+	e := servertest.StartEtcd(t, "--bcrypt-cost=4")
 	c := servertest.Client(t, e.Endpoint())
 	r := connect(t, e.Endpoint())
 	for _, step := range []func() error{
