@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"holdfast/internal/config"
+	"holdfast/internal/testkit/launch"
 	"holdfast/internal/testkit/servertest"
 )
 
@@ -113,7 +114,7 @@ func TestDocsRunIntegration(t *testing.T) {
 		t.Run(strings.TrimSuffix(filepath.Base(page), ".md"), func(t *testing.T) {
 			t.Parallel()
 			if _, err := exec.LookPath("etcd"); err != nil && page == "docs/migration.md" {
-				t.Skip("it needs etcd: apt install etcd-server")
+				t.Skip(launch.NeedsDebianEtcd)
 			}
 			output := runBlocks(t, blocks)
 			// "# says: TEXT" after a command is a part of what its block prints.

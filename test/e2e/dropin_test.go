@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"testing"
 
+	"holdfast/internal/testkit/launch"
 	"holdfast/internal/testkit/servertest"
 )
 
@@ -23,7 +24,7 @@ type place struct {
 func newPlace(t *testing.T) *place {
 	stock, err := exec.LookPath("etcd")
 	if err != nil {
-		t.Skip("it needs etcd: apt install etcd-server")
+		t.Skip(launch.NeedsDebianEtcd)
 	}
 	p := &place{t, filepath.Join(t.TempDir(), "data"), "http://" + servertest.FreeAddress(t), "http://" + servertest.FreeAddress(t), stock, filepath.Join(t.TempDir(), "etcd")}
 	if err := os.Symlink(servertest.Binary(t), p.ours); err != nil {

@@ -26,6 +26,7 @@ import (
 	"go.uber.org/zap"
 	"sigs.k8s.io/yaml"
 
+	"holdfast/internal/testkit/launch"
 	"holdfast/internal/testkit/servertest"
 )
 
@@ -303,7 +304,7 @@ func (c *launchedCluster) check(step string) {
 func (c *launchedCluster) recover() {
 	etcdctl, err := exec.LookPath("etcdctl")
 	if err != nil {
-		c.t.Skip("the recovery needs etcdctl: apt install etcd-client")
+		c.t.Skip(launch.NeedsDebianEtcd)
 	}
 	m := c.members[0]
 	stream, err := m.client.Snapshot(within(c.t))

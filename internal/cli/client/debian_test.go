@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"holdfast/internal/testkit/launch"
 	"holdfast/internal/testkit/servertest"
 )
 
@@ -18,7 +19,7 @@ func TestDebianEtcdctl(t *testing.T) {
 	}
 	const etcdctl = "etcdctl" // scripts/environment.sh puts it on the PATH
 	if words, err := exec.Command(etcdctl, "version").CombinedOutput(); err != nil || !strings.Contains(string(words), "etcdctl version: 3.4") {
-		t.Skipf("this needs %s of etcd 3.4 (Debian: apt install etcd-client): %v", etcdctl, err)
+		t.Skipf("etcdctl 3.4 is not on the PATH (%v); %s", err, launch.NeedsDebianEtcd)
 	}
 	at := strings.TrimPrefix(servertest.Start(t, "--bcrypt-cost=4").Endpoint(), "http://")
 	file := filepath.Join(t.TempDir(), "a.db")

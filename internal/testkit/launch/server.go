@@ -112,6 +112,9 @@ func EtcdProgram(version, program string) (path string, err error) {
 	return path, err
 }
 
+// NeedsDebianEtcd is the message of a test that is skipped without Debian's etcd or etcdctl.
+const NeedsDebianEtcd = "it needs Debian's etcd: scripts/needs.sh etcd && . scripts/environment.sh"
+
 func debianProgram(program string) (string, error) {
 	name := "etcdctl" // which also does the work of the later etcdutl
 	if program == "server" {
@@ -119,7 +122,7 @@ func debianProgram(program string) (string, error) {
 	}
 	path, err := exec.LookPath(name)
 	if err != nil {
-		return "", fmt.Errorf("%w: it needs etcd: apt install etcd-server etcd-client", ErrUnavailable)
+		return "", fmt.Errorf("%w: %s", ErrUnavailable, NeedsDebianEtcd)
 	}
 	out, err := exec.Command("etcd", "--version").Output()
 	if err != nil || !strings.Contains(string(out), "etcd Version: "+DebianEtcd+".") {

@@ -28,7 +28,7 @@ func StartEtcd(t testing.TB, flags ...string) *Etcd {
 func StartEtcds(t testing.TB, n int, flags ...string) []*Etcd {
 	t.Helper()
 	if _, err := exec.LookPath("etcd"); err != nil {
-		t.Skip("it needs etcd: apt install etcd-server")
+		t.Skip(launch.NeedsDebianEtcd)
 	}
 	c := NewCluster(t, launch.Config{Server: launch.Etcd("etcd"), Size: n, Flags: flags})
 	if n == 1 {
