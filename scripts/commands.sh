@@ -118,7 +118,7 @@ changed_tests() {
 	only=$(changed_packages)
 	echo "Changed packages:" ${only:-none}
 	slow_tests || code=1
-	marked_tests || code=1
+	marked_tests -parallel 8 || code=1
 	race_tests || code=1
 	for package in $(chosen <<<"$proxies"); do go_test_alone "$package" || code=1; done
 	for package in $only; do

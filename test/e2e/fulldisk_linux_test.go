@@ -35,7 +35,8 @@ type fullDiskCase struct {
 	members    int
 }
 
-// runFullDiskCases runs test on a new cluster for each case of CI, or for all cases.
+// runFullDiskCases runs test on a new cluster for each case of CI, or for all cases. The cases mostly wait for
+// alarms, so they run beside each other. Their syncs would disturb other tests, so the callers are not parallel.
 func runFullDiskCases(t *testing.T, cases []fullDiskCase, test func(*volumeCluster)) {
 	all := servertest.FromEnv(t, "HOLDFAST_ALL_FULL_DISKS", 0) > 0
 	if all {
@@ -45,7 +46,10 @@ func runFullDiskCases(t *testing.T, cases []fullDiskCase, test func(*volumeClust
 		}
 	}
 	for _, one := range cases {
-		t.Run(fmt.Sprint(one.fileSystem, "-", one.members), func(t *testing.T) { test(startOnVolumes(t, one, all)) })
+		t.Run(fmt.Sprint(one.fileSystem, "-", one.members), func(t *testing.T) {
+			t.Parallel()
+			test(startOnVolumes(t, one, all))
+		})
 	}
 }
 
@@ -107,6 +111,7 @@ func TestFullDiskOfASmallerMemberIntegration(t *testing.T) {
 	// The smaller member misses about 90 entries.
 	for name, kept := range map[string]string{"log": "5000", "snapshot": "60"} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			c := startOnVolumes(t, fullDiskCase{"ext4", 3}, false, "--snapshot-catchup-entries="+kept)
 			other, small := c.Members[1], c.Members[2]
 			c.takeAway(small)
