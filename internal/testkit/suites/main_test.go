@@ -178,6 +178,19 @@ func TestInterruptBehindAPipe(t *testing.T) {
 	c.expect("make one | grep -q working; ls bin/clean; rmdir tmp", succeeds, "one")
 }
 
+// An interrupted suite leaves no mount and no temporary file. Files that it has only mounted are kept.
+func TestInterruptUnmountsIntegration(t *testing.T) {
+	c := newCheckout(t)
+	if output, err := c.shell("unshare --mount true"); err != nil {
+		t.Skip("it needs root, to mount a file system:", output)
+	}
+	c.must(`mkdir bin/other && touch bin/other/kept
+		echo 'mkdir $TMPDIR/volume; mount -t tmpfs none $TMPDIR/volume
+			mkdir $TMPDIR/volume/bound; mount --bind bin/other $TMPDIR/volume/bound
+			sleep 600 & kill -TERM $PPID; wait' >bin/one`)
+	c.expect("unshare --mount sh -c 'make one; rmdir tmp && ls bin/other/kept'", succeeds, "one", "one +unfinished")
+}
+
 func TestOneRunnerAtATime(t *testing.T) {
 	c := newCheckout(t)
 	c.must("echo 'make two' >bin/one")
