@@ -3,6 +3,7 @@
 # shellcheck disable=SC2046,SC2086 # lists of packages become one argument for each package
 . scripts/environment.sh
 . scripts/select.sh
+unset only packages_at_once # these pass between the functions, and must not come from the environment
 
 # go_test is go test for packages that run side by side, and beside the compiler. Their verdicts must not depend on real
 # time. Many tests wait for members, so one more package runs than there are cores.

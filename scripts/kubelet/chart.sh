@@ -43,5 +43,8 @@ kubectl -n kube-system set resources deployment coredns --requests=cpu=50m # and
 	done
 } | kubectl create --validate=false -f - >/dev/null
 must "CoreDNS is ready" kubectl -n kube-system rollout status deployment/coredns --timeout=5m
+# The test binary succeeds if a test is skipped, or if the pattern matches none.
+set -o pipefail
 on 1 kubelettest -repository="$repository" -last-chart="$work/released/last/packaging/helm" \
-	-test.v -test.parallel=3 -test.timeout=2h "$@"
+	-test.v -test.parallel=3 -test.timeout=2h "$@" 2>&1 |
+	awk '{ print; fflush() } /no tests to run|--- SKIP/ { missed = 1 } END { exit missed }'

@@ -37,8 +37,8 @@ func TestTiersFitTheirTime(t *testing.T) {
 		}
 	}
 	for _, s := range suites.Tier(table.Explore) {
-		if s.Minutes > longestSearch {
-			t.Errorf("%s takes more than %d minutes: divide it", s.Name, longestSearch)
+		if s.Minutes >= longestSearch {
+			t.Errorf("%s takes %d minutes or more: divide it", s.Name, longestSearch)
 		}
 	}
 }

@@ -103,6 +103,11 @@ func runTier(ctx context.Context, all table.Table, tier string) error {
 	if treeState() != before {
 		return errors.New("the files have changed during the check, so its result holds for no commit")
 	}
+	results, err := readResults()
+	if err != nil {
+		return err
+	}
+	printFailedSeeds(results) // those that are faults of the product block the release
 	fmt.Printf("The release check has passed on %s.\n", before.commit)
 	return nil
 }

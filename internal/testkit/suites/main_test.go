@@ -184,11 +184,12 @@ func TestInterruptUnmountsIntegration(t *testing.T) {
 	if output, err := c.shell("unshare --mount true"); err != nil {
 		t.Skip("it needs root, to mount a file system:", output)
 	}
-	c.must(`mkdir bin/other && touch bin/other/kept
+	c.must(`mkdir bin/other && touch bin/other/kept && ln -s ../tmp bin/link
 		echo 'mkdir $TMPDIR/volume; mount -t tmpfs none $TMPDIR/volume
 			mkdir $TMPDIR/volume/bound; mount --bind bin/other $TMPDIR/volume/bound
 			sleep 600 & kill -TERM $PPID; wait' >bin/one`)
-	c.expect("unshare --mount sh -c 'make one; rmdir tmp && ls bin/other/kept'", succeeds, "one", "one +unfinished")
+	c.expect("unshare --mount sh -c 'TMPDIR=$PWD/bin/link make one; rmdir tmp && ls bin/other/kept'",
+		succeeds, "one", "one +unfinished")
 }
 
 func TestOneRunnerAtATime(t *testing.T) {
@@ -219,6 +220,17 @@ func TestExplore(t *testing.T) {
 	c.expect("make explore", fails, "three four")
 }
 
+// A failure of the search outlasts an interrupt, a run that skips the test, and a release check.
+func TestFailedSeedIsKept(t *testing.T) {
+	c := newCheckout(t)
+	c.must(`echo 'printf "fail\t1\ta TestA\twrong\n" >>$TEST_RESULTS; sleep 600 & kill -TERM $PPID; wait' >bin/three`)
+	c.must("sed -i '/^four/,$d' test/suites.txt")
+	again := advice(c.expect("make explore", fails, "three", "TestA"))
+	c.must(`echo 'printf "skip\t0\ta TestA\tit needs root\n" >>$TEST_RESULTS' >bin/three`)
+	c.expect(strings.TrimPrefix(again, "CI=true ")+" durations suites", succeeds, "three", "three +~9", again)
+	c.expect("make release-check", succeeds, "one two", again)
+}
+
 func TestDurations(t *testing.T) {
 	c := newCheckout(t)
 	c.expect("make three durations suites", succeeds, "three", `three +0.1 +passed`)
@@ -231,6 +243,7 @@ func TestMistakesAreRefusedFirst(t *testing.T) {
 		"HOLDFAST_BINARY=old make release-check": "unset HOLDFAST_BINARY",
 		"PEER=etcd make release-check":           "unset PEER,",
 		"GOFLAGS=-run=None make release-check":   "unset -run=None in GOFLAGS",
+		"GOFLAGS=-short make check":              "unset -short in GOFLAGS",
 		"HOLDFAST_SEED=2 make explore":           "unset HOLDFAST_SEED",
 		"HOLDFAST_SEED=x make one":               "HOLDFAST_SEED",
 		"make explore MINUTES=1h":                "positive number",

@@ -16,9 +16,10 @@ var (
 	setByTable = regexp.MustCompile(`\b([A-Z][A-Z0-9_]+)=`)
 	readByTest = regexp.MustCompile(`(Getenv|LookupEnv|romEnv)\((t, )?"([A-Z][A-Z0-9_]+)"`)
 
+	readByScripts     = []string{"HELM_VERSION", "VERSION"}
 	ordinaryVariables = []string{"HOME", "PATH"}
 	// buildFlags may be in GOFLAGS. Others, such as -run, -short or -tags, could change the tests.
-	buildFlags = []string{"-buildvcs", "-gcflags", "-mod", "-modcacherw", "-p", "-trimpath", "-vet"}
+	buildFlags = []string{"-buildvcs", "-gcflags", "-ldflags", "-mod", "-modcacherw", "-p", "-trimpath", "-vet"}
 )
 
 // refuseSettings returns an error if the environment could make a suite test less, or test another program.
@@ -28,7 +29,8 @@ func refuseSettings(all table.Table) error {
 	if err != nil {
 		return fmt.Errorf("this needs a checkout of git, whose tests it searches for their settings: %w", err)
 	}
-	var known, found []string
+	var found []string
+	known := slices.Clone(readByScripts)
 	for _, match := range readByTest.FindAllStringSubmatch(string(code), -1) {
 		known = append(known, match[3])
 	}
@@ -44,11 +46,21 @@ func refuseSettings(all table.Table) error {
 			found = append(found, name)
 		}
 	}
+	return refuse(found)
+}
+
+// refuseTestFlags returns an error if GOFLAGS could change the tests.
+func refuseTestFlags() error {
+	var found []string
 	for flag := range strings.FieldsSeq(os.Getenv("GOFLAGS")) {
 		if name, _, _ := strings.Cut(flag, "="); !slices.Contains(buildFlags, name) {
 			found = append(found, flag+" in GOFLAGS")
 		}
 	}
+	return refuse(found)
+}
+
+func refuse(found []string) error {
 	if len(found) > 0 {
 		return fmt.Errorf("unset %s, which could change what the suites test", strings.Join(found, ", "))
 	}

@@ -147,7 +147,7 @@ func printFailedSeeds(results []result) {
 	heading := "\nThe search has found these failures:\n"
 	for i, r := range results {
 		mended := slices.ContainsFunc(results[i:], func(later result) bool {
-			return later.Suite == r.Suite && later.Seed == r.Seed && later.Verdict == passed
+			return later.Suite == r.Suite && later.Seed == r.Seed && later.passedWhole()
 		})
 		if r.By == table.Explore && r.Verdict == failed && !mended {
 			fmt.Printf("%s  CI=true HOLDFAST_SEED=%d make %s\n", heading, r.Seed, r.Suite)

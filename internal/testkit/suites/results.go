@@ -34,8 +34,11 @@ type result struct {
 	Commit  string    `json:"commit"`
 	Seed    uint64    `json:"seed"`
 	Began   time.Time `json:"began"`
-	Minutes float64   `json:"minutes"` // without the time for its needs
+	Minutes float64   `json:"minutes"`           // without the time for its needs
+	Partial bool      `json:"partial,omitempty"` // it has skipped tests that CI would require
 }
+
+func (r result) passedWhole() bool { return r.Verdict == passed && !r.Partial }
 
 func record(r result) error {
 	file, err := os.OpenFile(resultsPath, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
@@ -80,7 +83,7 @@ func writeDurations() error {
 		return err
 	}
 	minutes := map[string]float64{}
-	for name, r := range lastResults(results, func(r result) bool { return r.Verdict == passed }) {
+	for name, r := range lastResults(results, result.passedWhole) {
 		minutes[name] = r.Minutes
 	}
 	delete(minutes, "changed") // its time depends on the change

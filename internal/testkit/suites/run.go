@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -41,6 +42,8 @@ type outcome struct {
 	expected float64 // the minutes in the table
 	log      string
 	tests    []testRow
+
+	failedEarlier bool // a test had failed before an interrupt, which may itself make tests fail
 }
 
 func newRunner(by string) (*runner, error) {
@@ -48,7 +51,7 @@ func newRunner(by string) (*runner, error) {
 	given, errSeed := seed.Value()
 	strict := os.Getenv("CI") != "" || by != byName && by != table.Check
 	r := &runner{by: by, strict: strict, allowed: allowed, seed: given, began: time.Now()}
-	return r, errors.Join(errSkips, errSeed, lockCheckout())
+	return r, errors.Join(errSkips, errSeed, refuseTestFlags(), lockCheckout())
 }
 
 // lockCheckout keeps other runners out until this process ends (S1). Its children do not inherit the lock.
@@ -93,7 +96,7 @@ func (r *runner) run(ctx context.Context, s table.Suite, withSeed uint64) bool {
 		err = r.execute(ctx, s, &o)
 	}
 	switch {
-	case ctx.Err() != nil:
+	case ctx.Err() != nil && !o.failedEarlier:
 	case err != nil:
 		o.Verdict = failed
 	default:
@@ -124,8 +127,8 @@ func (r *runner) execute(ctx context.Context, s table.Suite, o *outcome) (err er
 	rows := filepath.Join(scratch, "tests")
 	defer func() {
 		// A failed test leaves its servers' logs there. An interrupted one cannot remove its own files.
-		if err == nil || ctx.Err() != nil {
-			removeScratch(scratch)
+		if unmountAll(scratch) && (err == nil || ctx.Err() != nil && !o.failedEarlier) {
+			_ = os.RemoveAll(scratch)
 		}
 	}()
 	env := append(os.Environ(), "TMPDIR="+scratch, "TEST_RESULTS="+rows, fmt.Sprint("HOLDFAST_SEED=", o.Seed),
@@ -138,12 +141,23 @@ func (r *runner) execute(ctx context.Context, s table.Suite, o *outcome) (err er
 		return fmt.Errorf("scripts/needs.sh cannot provide %v: %w", s.Needs, err)
 	}
 	began := time.Now()
-	err = runProgram(ctx, env, output, "bash", "-euo", "pipefail", "-c", ". scripts/commands.sh\n"+s.Command)
-	o.Minutes = time.Since(began).Minutes()
+	running, interrupt := context.WithCancel(context.Background())
+	defer interrupt()
+	var failedEarlier atomic.Bool
+	defer context.AfterFunc(ctx, func() {
+		earlier, _ := readTestRows(rows) // the last row may be incomplete
+		failedEarlier.Store(hasFailure(earlier))
+		interrupt()
+	})()
+	err = runProgram(running, env, output, "bash", "-euo", "pipefail", "-c", ". scripts/commands.sh\n"+s.Command)
+	o.Minutes, o.failedEarlier = time.Since(began).Minutes(), failedEarlier.Load()
 	tests, errRows := readTestRows(rows)
+	judged := slices.Clone(tests)
+	r.allowed.judge(s.Name, judged)
 	if r.strict {
-		r.allowed.judge(s.Name, tests)
+		tests = judged
 	}
+	o.Partial = hasFailure(judged) && !hasFailure(tests)
 	if o.tests = tests; hasFailure(tests) {
 		return errors.New("a test has failed")
 	}
@@ -162,25 +176,28 @@ func (screen) Write(text []byte) (int, error) {
 // Some tests run programs as other users.
 func makeScratch() (string, error) {
 	dir, err := os.MkdirTemp("", "hf")
+	if err == nil {
+		dir, err = filepath.EvalSymlinks(dir) // as the kernel lists its mounts
+	}
 	if err != nil {
 		return "", err
 	}
 	return dir, os.Chmod(dir, os.ModeSticky|0o777)
 }
 
-// removeScratch removes such a directory. An interrupted test can have left file systems mounted in it. If one of them
-// stays, nothing is removed, because it could have other files than the test's.
-func removeScratch(dir string) {
+// unmountAll unmounts what a failed or interrupted test has left in such a directory. If it returns false, the directory
+// must stay, because a mount could have other files than the test's.
+func unmountAll(dir string) bool {
 	mounts, _ := os.ReadFile("/proc/self/mounts") // tests mount nothing on systems without it
 	for _, line := range slices.Backward(strings.Split(string(mounts), "\n")) {
 		if columns := strings.Fields(line); len(columns) > 1 && strings.HasPrefix(columns[1], dir+"/") {
 			if out, err := exec.Command("umount", "--lazy", columns[1]).CombinedOutput(); err != nil {
 				fmt.Printf("%s stays: %v: %s\n", dir, err, out)
-				return
+				return false
 			}
 		}
 	}
-	_ = os.RemoveAll(dir)
+	return true
 }
 
 // runProgram runs a program in a process group of its own, so that an interrupt reaches all its children. No process

@@ -62,16 +62,19 @@ func readAllowedSkips() (allowed allowedSkips, err error) {
 	return allowed, err
 }
 
+var namedSuite = regexp.MustCompile(`make ([a-z0-9-]+) `)
+
 // judge turns each skip that is not allowed into a failure. A test may be skipped because another suite runs it, but
-// not in that suite.
+// not in that suite or in its larger forms, whose names begin with its name.
 func (allowed allowedSkips) judge(suite string, tests []testRow) {
 	for i, t := range tests {
 		matches := func(pattern *regexp.Regexp) bool { return pattern.MatchString(t.reason()) }
+		named := namedSuite.FindStringSubmatch(t.reason())
 		var why string
 		switch {
 		case t.verdict != "skip":
 			continue
-		case strings.Contains(t.reason(), "make "+suite+" "):
+		case named != nil && strings.HasPrefix(suite+"-", named[1]+"-"):
 			why = "it was skipped by the suite that should run it: "
 		case !slices.ContainsFunc(allowed, matches):
 			why = "it was skipped, which " + allowedSkipsPath + " does not allow: "

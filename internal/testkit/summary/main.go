@@ -28,12 +28,14 @@ type options struct {
 }
 
 // missesTests reports whether the pattern has matched nothing in a package, as after a test was renamed or moved. go test
-// succeeds then. A pattern with a slash must match a subtest.
+// succeeds then.
 func (o options) missesTests(events []event) bool {
-	return o.pattern != "" && !slices.ContainsFunc(events, func(e event) bool {
-		return e.Test != "" && (strings.Contains(e.Test, "/") || !strings.Contains(o.pattern, "/"))
-	})
+	return o.pattern != "" && !slices.ContainsFunc(events, func(e event) bool { return e.Test != "" })
 }
+
+// word matches the literal parts of a pattern. Each must be in the name of some test that has run, so that one renamed
+// test among several is noticed too.
+var word = regexp.MustCompile(`[\w-]+`)
 
 func main() {
 	var o options
@@ -60,6 +62,7 @@ type event struct {
 
 func (o options) summarize(in io.Reader, out, results io.Writer) error {
 	packages := map[string][]event{}
+	unseen := word.FindAllString(o.pattern, -1)
 	lines := bufio.NewScanner(in)
 	lines.Buffer(nil, 1<<26)
 	atEnd := out
@@ -81,7 +84,11 @@ func (o options) summarize(in io.Reader, out, results io.Writer) error {
 				fmt.Fprint(out, e.Output)
 			}
 			packages[e.Package] = append(packages[e.Package], e)
+			unseen = slices.DeleteFunc(unseen, func(part string) bool { return strings.Contains(e.Test, part) })
 		}
+	}
+	for _, part := range unseen {
+		fmt.Fprintf(results, "fail\t0\t-run\tno test with %s in its name has run\n", part)
 	}
 	return lines.Err()
 }

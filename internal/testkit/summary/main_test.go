@@ -86,6 +86,7 @@ func TestOptions(t *testing.T) {
 {"Action": "pass", "Package": "a"}
 {"Action": "skip", "Package": "empty"}
 `
+	const unseen = "fail\t0\t-run\tno test with b in its name has run\n"
 	const skipped = "skip\t0\ta TestA\tlong\n"
 	for _, c := range []struct {
 		options
@@ -95,7 +96,8 @@ func TestOptions(t *testing.T) {
 		{options{verbose: true}, "    a_test.go:1: long\n", skipped},
 		{options{short: true}, "", ""},
 		{options{pattern: "A"}, "", skipped + "fail\t0\tempty\tno test matches A\n"},
-		{options{pattern: "A/b"}, "", skipped + "fail\t0\ta\tno test matches A/b\nfail\t0\tempty\tno test matches A/b\n"},
+		{options{pattern: "A/b"}, "", skipped + "fail\t0\tempty\tno test matches A/b\n" + unseen},
+		{options{pattern: "A|b"}, "", skipped + "fail\t0\tempty\tno test matches A|b\n" + unseen},
 	} {
 		var out, results strings.Builder
 		err := c.summarize(strings.NewReader(input), &out, &results)
