@@ -13,7 +13,7 @@ func Volume(t testing.TB, fileSystem string, bytes int64) *launch.Volume {
 	v, err := launch.MountVolume(t.TempDir(), fileSystem, bytes)
 	switch {
 	case errors.Is(err, launch.ErrNotInKernel):
-		t.Skip("by design: ", err, "; make full-disks fails without it")
+		t.Skip("by design: ", err, "; CI=true make full-disks fails without it")
 	case errors.Is(err, launch.ErrUnavailable):
 		t.Skip(err)
 	case err != nil:

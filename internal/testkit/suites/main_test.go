@@ -125,7 +125,7 @@ func TestReleaseCheck(t *testing.T) {
 	if seeds := c.must("echo $(<bin/seeds) $(ls tmp)"); seeds != "1 1" {
 		t.Errorf("the seeds and the temporary files are %q, want the fixed seed twice and no file", seeds)
 	}
-	c.expect("make check", succeeds, "one")
+	c.expect("GOFLAGS=-v make check", succeeds, "one")
 
 	c.must("touch bin/lacks-big")
 	c.expect("make release-check", fails, "one", `cannot provide \[big\]`)

@@ -16,10 +16,12 @@ var (
 	setByTable = regexp.MustCompile(`\b([A-Z][A-Z0-9_]+)=`)
 	readByTest = regexp.MustCompile(`(Getenv|LookupEnv|romEnv)\((t, )?"([A-Z][A-Z0-9_]+)"`)
 
+	selectsTests = regexp.MustCompile(`^["']?--?(test\.)?(run|skip|short|list)\b`)
+
 	readByScripts     = []string{"HELM_VERSION", "VERSION"}
 	ordinaryVariables = []string{"HOME", "PATH"}
 	// buildFlags may be in GOFLAGS. Others, such as -run, -short or -tags, could change the tests.
-	buildFlags = []string{"-buildvcs", "-gcflags", "-ldflags", "-mod", "-modcacherw", "-p", "-trimpath", "-vet"}
+	buildFlags = []string{"-buildvcs", "-gcflags", "-mod", "-modcacherw", "-p", "-trimpath", "-vet"}
 )
 
 // refuseSettings returns an error if the environment could make a suite test less, or test another program.
@@ -46,14 +48,19 @@ func refuseSettings(all table.Table) error {
 			found = append(found, name)
 		}
 	}
+	for flag := range strings.FieldsSeq(os.Getenv("GOFLAGS")) {
+		if name, _, _ := strings.Cut(flag, "="); !slices.Contains(buildFlags, name) {
+			found = append(found, flag+" in GOFLAGS")
+		}
+	}
 	return refuse(found)
 }
 
-// refuseTestFlags returns an error if GOFLAGS could change the tests.
+// refuseTestFlags returns an error if GOFLAGS leaves tests out. For everyday runs, it may have any other flag.
 func refuseTestFlags() error {
 	var found []string
 	for flag := range strings.FieldsSeq(os.Getenv("GOFLAGS")) {
-		if name, _, _ := strings.Cut(flag, "="); !slices.Contains(buildFlags, name) {
+		if selectsTests.MatchString(flag) {
 			found = append(found, flag+" in GOFLAGS")
 		}
 	}
