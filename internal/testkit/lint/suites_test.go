@@ -11,9 +11,9 @@ import (
 	"holdfast/internal/testkit/suites/table"
 )
 
-// budgets has the minutes that the suites of a tier may take together. The aim for the release check is 120.
-// Its budget is what it takes today, so that it cannot grow.
-var budgets = map[string]float64{table.Check: 15, table.Release: 131}
+// budgets has the minutes that the suites of a tier may take together. CI begins with empty caches, and its
+// workflow ends after 90 minutes.
+var budgets = map[string]float64{table.Check: 15, table.CI: 45, table.Release: 120}
 
 // longestSearch is the default of MINUTES. "make explore" would never start a longer suite.
 const longestSearch = 60
@@ -34,6 +34,11 @@ func TestTiersFitTheirTime(t *testing.T) {
 		if minutes := suites.Tier(tier).Minutes(); minutes > budget {
 			t.Errorf("the tier %s takes %.1f minutes, and may take %v: make a suite faster, or move it to explore",
 				tier, minutes, budget)
+		}
+	}
+	for _, s := range suites.Tier(table.Release) {
+		if s.Estimated {
+			t.Errorf("the minutes of %s are an estimate: run it, and then make durations", s.Name)
 		}
 	}
 	for _, s := range suites.Tier(table.Explore) {
