@@ -1,0 +1,39 @@
+package remedy
+
+import (
+	"strings"
+	"testing"
+)
+
+// Each precondition reads the shape, and an unknown fact satisfies none (E2, E3).
+func TestPreconditions(t *testing.T) {
+	alone, listed := Shape{Alone: Yes, Quorum: Yes, PeerList: Yes}, Shape{Alone: No, Quorum: Yes, PeerList: Yes}
+	down := Shape{Alone: No, Quorum: No}
+	for _, c := range []struct {
+		remedy *Remedy
+		shape  Shape
+		want   Fact
+	}{
+		{Rejoin, alone, No}, {Rejoin, down, No}, {Rejoin, listed, Unknown}, {Rejoin, Shape{PeerList: No}, No},
+		{Replace, listed, No}, {Replace, down, No}, {Replace, Shape{}, Unknown}, {Remove, down, No},
+		{Restore, listed, No}, {Restore, alone, Unknown}, {Restore, down, Unknown},
+		{Repair, alone, No}, {Repair, Shape{}, Unknown}, {Repair, listed, Yes},
+		{StartServer, Shape{Installed: Yes}, No}, {StartServer, Shape{}, Unknown},
+		{RecordAddress, down, No}, {RecordAddress, listed, Yes}, {DiscardHistory, listed, Unknown},
+	} {
+		text, holds := c.remedy.For(c.shape)
+		if holds != c.want || (text == "") != (holds == No) || strings.HasPrefix(text, "Only if") != (holds == Unknown) {
+			t.Errorf("%s for %+v is %d, want %d: %s", c.remedy.Name, c.shape, holds, c.want, text)
+		}
+	}
+}
+
+// No command comes before the cost (E1).
+func TestCostComesFirst(t *testing.T) {
+	for _, r := range All {
+		before, _, found := strings.Cut(r.Text(Shape{}), r.cost)
+		if r.cost == "" || !found || strings.Contains(before, `"`) || Named(r.Name) != r {
+			t.Errorf("%s: %s", r.Name, r.Text(Shape{}))
+		}
+	}
+}

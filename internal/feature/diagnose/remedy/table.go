@@ -1,0 +1,123 @@
+package remedy
+
+// All lists the remedies.
+var All = []*Remedy{StartServer, Undelete, DiscardHistory, LimitHistory, Disarm, Repair, Rejoin, Replace, Remove,
+	Restore, RecordAddress, TakeDirectory, SetRootPassword, FinishUpgrade}
+
+var (
+	dataIsLost = need{clause: "the member's data is lost or damaged"}
+	// Only remedies for a member that does not take part may use othersServe.
+	othersServe = need{"the other members have a quorum", func(s Shape) Fact { return min(s.Alone.not(), s.Quorum) }}
+)
+
+// The remedies for keys and space.
+var (
+	// Undelete ends with its command, because an event is one line without a full stop.
+	Undelete = &Remedy{
+		Name:  "undelete",
+		needs: []need{{clause: "that was a mistake"}},
+		goal:  "bring the keys back",
+		cost:  "Watchers see them as new.",
+		steps: "Run: {command}",
+	}
+	DiscardHistory = &Remedy{
+		Name:  "discard-history",
+		needs: []need{{clause: "no deleted or overwritten key has to come back"}},
+		goal:  "discard the history",
+		cost:  "Afterwards only an archive or a backup has such keys.",
+		steps: `Run "holdfast compaction {revision}".`,
+	}
+	LimitHistory = &Remedy{
+		Name:  "limit-history",
+		needs: []need{{clause: "nobody needs older values"}, {clause: "no kube-apiserver compacts this cluster"}},
+		goal:  "keep one hour of history",
+		cost:  "Afterwards only an archive or a backup has the rest.",
+		steps: "Restart one member at a time with --auto-compaction-mode=periodic --auto-compaction-retention=1h.",
+	}
+	Disarm = &Remedy{
+		Name:  "disarm",
+		needs: []need{{clause: "nobody has raised an alarm to stop writes"}},
+		goal:  "clear all alarms",
+		cost:  "Clients can then write again.",
+		steps: `Run "holdfast alarm disarm".`,
+	}
+)
+
+// The remedies for a member that has lost its data or its address.
+var (
+	Repair = &Remedy{
+		Name:  "repair",
+		needs: []need{{"the cluster has other members", func(s Shape) Fact { return s.Alone.not() }}},
+		goal:  "let the member fetch its data again",
+		cost:  "The copy of the others replaces its own.",
+		steps: `Run "holdfast member repair {name} --endpoints={other}", which also clears the alarm.`,
+	}
+	Rejoin = &Remedy{
+		Name:  "rejoin",
+		needs: []need{dataIsLost, othersServe, {"it runs with --peers", func(s Shape) Fact { return s.PeerList }}},
+		goal:  "let it join again",
+		cost:  "It has no vote until it has copied the data.",
+		steps: "Move its files away, and start it with the same --peers and an empty data directory.",
+	}
+	Replace = &Remedy{
+		Name:  "replace",
+		needs: []need{dataIsLost, othersServe, {"it runs without --peers", func(s Shape) Fact { return s.PeerList.not() }}},
+		goal:  "replace it by a member with another peer URL",
+		cost:  "The old member can never come back.",
+		steps: `At a running member, run "holdfast member replace {member} --name=NAME --peer-urls=URL".`,
+	}
+	Remove = &Remedy{
+		Name:  "remove",
+		needs: []need{{clause: "the silent member is not coming back"}, othersServe},
+		goal:  "remove it",
+		cost:  "Its data can never be used in this cluster again.",
+		steps: `Take it out of any peer list, and run "holdfast member remove {id} --endpoints={other}".`,
+	}
+	Restore = &Remedy{
+		Name:  "restore",
+		needs: []need{{"no member's data survives", func(s Shape) Fact { return min(othersServe.fact(s).not(), Unknown) }}},
+		goal:  "restore the archive or the last backup",
+		cost:  "Later writes are lost.",
+		steps: `Stop all members, and move their data directories away. Run "holdfast restore SOURCE --data-dir=DIRECTORY" ` +
+			"with the flags that " + InManual("operations/backup.md#restore-to-a-time") + " gives for your cluster.",
+	}
+	RecordAddress = &Remedy{
+		Name:  "record-address",
+		needs: []need{{"the cluster has a quorum", func(s Shape) Fact { return s.Quorum }}},
+		goal:  "record the new address",
+		cost:  "The others then no longer use the old one.",
+		steps: `Run "holdfast member update {member} --peer-urls={new} --endpoints={other}". ` +
+			"With --peers, also put it into the list of every member.",
+	}
+)
+
+// The remedies for an installation.
+var (
+	StartServer = &Remedy{
+		Name:  "start-server",
+		needs: []need{{"this machine has no member yet", func(s Shape) Fact { return s.Installed.not() }}},
+		goal:  "start a server",
+		cost:  "A new one serves an empty store at that port.",
+		steps: `Run "holdfast serve".`,
+	}
+	TakeDirectory = &Remedy{
+		Name:  "take-directory",
+		needs: []need{{clause: "the member is meant to run as this user"}},
+		goal:  "give it the files",
+		cost:  "Their present owner can then no longer start the member.",
+		steps: `Run as root "{command}".`,
+	}
+	SetRootPassword = &Remedy{
+		Name:  "set-root-password",
+		goal:  "set a password now",
+		cost:  "Clients that log in with the empty one are then refused.",
+		steps: `Run "holdfast user passwd root".`,
+	}
+	FinishUpgrade = &Remedy{
+		Name:  "finish-upgrade",
+		needs: []need{{clause: "you no longer need the older release"}},
+		goal:  "switch the features of the newer version on",
+		cost:  "No member can go back afterwards.",
+		steps: `Run "holdfast upgrade finish".`,
+	}
+)
