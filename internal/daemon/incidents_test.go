@@ -149,7 +149,7 @@ func (n *night) floodWithLists() {
 
 func (n *night) deleteKeys() {
 	client, who := n.connect("cleaner", n.Members[2])
-	n.expect(10, `1000 keys were deleted .* at revision \d+, mostly DeleteRange of /jobs/\* by %s`, who)
+	n.expect(10, `1000 keys were deleted at revision \d+ through m3, in one DeleteRange of /jobs/\* by %s`, who)
 	n.must(client.Delete(n.T.Context(), "/jobs/", clientv3.WithPrefix()))
 }
 

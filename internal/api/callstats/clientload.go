@@ -127,6 +127,9 @@ func (r *Recorder) LoginOf(request any) string {
 // SampleEffect offers the record what a write has added and deleted. That is sampled apart from the call, because a
 // small request can delete a million keys.
 func (r *Recorder) SampleEffect(ctx context.Context, method string, request []byte, reply *machine.Reply) {
+	if d := reply.InRanges; d != nil && d.Keys >= record.MinRangeDeletion && (method == "DeleteRange" || method == "Txn") {
+		r.o.Record.ReportRangeDeletion(*d, method, r.DescribeCaller(ctx))
+	}
 	if reply.AddedKeys == 0 && reply.AddedBytes == 0 {
 		return
 	}

@@ -57,15 +57,9 @@ func (s *Set) recordDeletions(p *machine.Pending) {
 	if !s.caughtUp.Load() {
 		return
 	}
-	current := true
 	for _, d := range p.Deletions() {
-		news := time.Since(time.Unix(0, d.Wall)) < staleDeletions || s.core.Node().Status().Leading
-		if news && !d.Expired {
+		if time.Since(time.Unix(0, d.Wall)) < staleDeletions || s.core.Node().Status().Leading {
 			s.Record.Calls.AddDeletion(d)
 		}
-		current = current && news
-	}
-	if current {
-		s.Record.Calls.AddChanges(p.Changes().Events, p.Deletions())
 	}
 }

@@ -22,6 +22,7 @@ func (p *Pending) execute(c *command.Command) error {
 	r := &p.executor
 	proposedHere := c.Origin.Member == p.local.Member && c.Origin.Boot == p.local.Boot // this process proposed it
 	r.wantResponse, r.responseErr, r.size, r.body = proposedHere, nil, 0, nil
+	r.inRanges = mvcc.Deleted{}
 	w := p.writer
 	if refused := p.following.refuses(c.Kind); refused != nil { // a migration from or to another store may forbid writes
 		if proposedHere {
@@ -47,7 +48,9 @@ func (p *Pending) execute(c *command.Command) error {
 		p.logCommand(c, changed, p.digest.open) // the digest is open if the command had any effect
 	}
 	p.digest.end()
-	p.noteDeletion(c.Kind, changed, keysBefore)
+	if changed && c.Kind != command.KindLeaseExpire && w.Deleted().Keys > 0 {
+		p.deletions = append(p.deletions, p.deletionOf(w.Deleted()))
+	}
 	if events := w.Changes().Events; c.Kind == command.KindLeaseExpire && len(events) > eventsBefore {
 		p.expiredKeys = append(p.expiredKeys, events[eventsBefore].Row.Key(), events[len(events)-1].Row.Key())
 	}
@@ -57,6 +60,9 @@ func (p *Pending) execute(c *command.Command) error {
 		reply.AddedKeys, reply.AddedBytes = keys-keysBefore, bytes-bytesBefore
 		if events := w.Changes().Events; c.Kind == command.KindLeaseRevoke && len(events) > eventsBefore {
 			reply.Revoked = spanOf(events[eventsBefore].Row.Key(), events[len(events)-1].Row.Key())
+		}
+		if r.inRanges.Keys > 0 {
+			reply.InRanges = new(p.deletionOf(r.inRanges))
 		}
 		reply.Took = p.stopwatch(c.Kind) - began
 		if refused == nil {
@@ -192,7 +198,8 @@ type executor struct {
 	responseErr  error  // why there is no response although the command was executed; wantResponse is then false
 	size         int    // bytes read for the response
 	body         []byte
-	held         mvcc.Answer // the last answer read, with its reservation of the response budget
+	held         mvcc.Answer  // the last answer read, with its reservation of the response budget
+	inRanges     mvcc.Deleted // for Reply.InRanges
 
 	// Used by transactions only:
 	path     []bool // the branch of each transaction, outermost first; see evalCompares
@@ -275,6 +282,9 @@ func (r *executor) delete(dst []byte, del *command.DeleteRange) []byte {
 	var rows []byte
 	o := mvcc.DeleteOptions{Step: r.step, NoValues: !r.wantResponse || !del.PrevKV, Prev: func(row mvcc.Row) {
 		r.attach(row.Key(), row.Lease, 0)
+		if row.Lease == 0 && del.Interval.Shape != command.Point {
+			r.inRanges.Add(row.Key())
+		}
 		if r.wantResponse && del.PrevKV && r.addResponseBytes(len(row.Encoded)) == nil {
 			rows = appendMessage(rows, fieldPrevKVs, row.Encoded)
 		}
@@ -318,18 +328,7 @@ func spanOf(first, last []byte) *command.Interval {
 	return &command.Interval{Shape: command.Span, Start: slices.Clone(first), End: slices.Concat(last, []byte{0})}
 }
 
-// noteDeletion adds the command that has just ended to the batch's Deletions, if it has deleted keys.
-func (p *Pending) noteDeletion(kind command.Kind, changed bool, keysBefore int64) {
-	d := Deletion{Expired: kind == command.KindLeaseExpire, KeysBefore: keysBefore}
-	d.KeysLeft, _ = p.writer.Live()
-	switch {
-	case d.Expired:
-		d.Keys = keysBefore - d.KeysLeft // each of its leases has had a revision of its own
-	case changed:
-		d.Deleted = p.writer.Deleted()
-	}
-	if d.Keys > 0 {
-		d.Revision, d.Wall = p.writer.Revision(), p.entry.Wall
-		p.deletions = append(p.deletions, d)
-	}
+// deletionOf returns some keys that the command which has just ended has deleted.
+func (p *Pending) deletionOf(keys mvcc.Deleted) Deletion {
+	return Deletion{Deleted: keys, Revision: p.writer.Revision(), Wall: p.entry.Wall}
 }

@@ -56,6 +56,8 @@ type Reply struct {
 	AddedKeys, AddedBytes int64
 	// Revoked spans the keys that a LeaseRevoke has deleted, which its request does not name. It may be nil.
 	Revoked *command.Interval
+	// InRanges has the keys without leases that the command has deleted as parts of ranges. It may be nil.
+	InRanges *Deletion
 	// Took is the time that a transaction or a deletion took by Local.Stopwatch. It is 0 for other commands.
 	Took int64
 
@@ -350,12 +352,9 @@ type Deletion struct {
 	mvcc.Deleted
 	Revision ident.Revision
 	Wall     int64 // as in RevisionTime
-	Expired  bool  // their leases have expired; Prefix is then empty
-
-	KeysBefore, KeysLeft int64 // in the whole store
 }
 
-// Deletions returns those of the batch, in order. The next Begin reuses the slice.
+// Deletions returns those of the batch in order, without expiries. The next Begin reuses the slice.
 func (p *Pending) Deletions() []Deletion { return p.deletions }
 
 // Changes returns the events of the batch in revision order, each exactly once (machine.M4).

@@ -14,7 +14,8 @@ type Deleted struct {
 
 const maxDeletedPrefix = 128
 
-func (d *Deleted) add(key []byte) {
+// Add counts a key.
+func (d *Deleted) Add(key []byte) {
 	if d.Keys++; d.Keys == 1 {
 		d.Prefix = bytes.Clone(key[:min(len(key), maxDeletedPrefix)])
 	}

@@ -336,7 +336,7 @@ func (w *Writer) delete(prev Row) {
 	var tombstone [tombstoneLen]byte
 	binary.BigEndian.PutUint32(tombstone[:], w.sub)
 	w.batch.Set(w.key, tombstone[:])
-	w.deleted.add(key)
+	w.deleted.Add(key)
 	w.counts.LiveKeys--
 	w.addedKeyBytes -= store.KeyWeight(len(key))
 	w.counts.LiveBytes -= prev.size()

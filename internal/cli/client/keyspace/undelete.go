@@ -57,7 +57,7 @@ prints an undo command. That command undoes only these changes, and only of keys
 	flags.BoolVar(&o.changed, "changed", false, "also restore the earlier values of changed keys")
 	flags.BoolVar(&o.exact, "exact", false, "as --changed, and delete the keys that did not exist: everything is as it was")
 	flags.BoolVar(&o.withoutLease, "without-lease", false, "also restore keys whose lease has expired or was revoked; they stay until somebody deletes them")
-	flags.StringArrayVar(&o.written, "written", nil, "with --exact, only keys that were last written or deleted in these `revisions`, as in 100-200,205")
+	flags.StringArrayVar(&o.written, "written", nil, "only keys that were last written or deleted in these `revisions`, as in 100-200,205")
 	flags.IntVar(&o.maxTxnOps, "max-txn-ops", defaultMaxTxnOps, "maximum number of keys in one transaction; the server has a limit of the same name")
 	cmdline.AddYesFlag(cmd)
 	own := pflag.NewFlagSet("", pflag.ContinueOnError) // without the flags of the connection, which come later
@@ -118,14 +118,12 @@ func (o *undeleteFlags) parse(cmd *cobra.Command, args []string) (*undeletion, e
 	switch {
 	case len(args) != 1:
 		return nil, cmdline.BadArguments("undelete needs one key or prefix, and got %d arguments", len(args))
-	case o.at == "" && (o.changed || o.exact || cmd.Flags().Changed("at")):
+	case o.at == "" && (o.changed || o.exact || o.written != nil || cmd.Flags().Changed("at")):
 		return nil, cmdline.BadArguments("undelete needs --at, the time or revision at which the keys were there; only the last deletion needs none")
 	case o.at == "" && o.prefix && o.from != "":
 		return nil, cmdline.BadArguments("undelete --prefix --from needs --at, because the archive may lack the last deletion")
 	case o.maxTxnOps < 1:
 		return nil, cmdline.BadArguments("--max-txn-ops must be 1 or more")
-	case o.written != nil && !o.exact:
-		return nil, cmdline.BadArguments("--written is for --exact")
 	}
 	if err := o.checkFrom(cmd); err != nil {
 		return nil, err

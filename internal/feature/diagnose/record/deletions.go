@@ -9,11 +9,11 @@ import (
 	"strings"
 	"time"
 
+	"holdfast/internal/feature/diagnose/remedy"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/codec"
 	"holdfast/internal/lib/event"
 	"holdfast/internal/lib/ident"
-	"holdfast/internal/lib/shell"
 	"holdfast/internal/state/machine"
 )
 
@@ -185,22 +185,20 @@ func (b *deletionBurst) inspect(member string, p *holdfastpb.Period, deleted del
 	_, main := b.sums.sums()
 	b.start = cmp.Or(b.start, main.from)
 	e := &recorded{Time: b.start, Kind: string(event.Deletions), Subject: "deletions", Lasts: !r.over}
-	b.sums.describe(e, member, r.rows, deletionRule.least)
+	b.sums.describe(e, member, r.rows)
 	return e
 }
 
-// describe completes the event of the deletions. clients have made them through member. A part is named if it has at
-// least leastPart keys.
-func (d deletions) describe(e *recorded, member string, clients []*row, leastPart float64) {
+// describe completes the event of the deletions. clients have made them through member.
+func (d deletions) describe(e *recorded, member string, clients []*row) {
 	all, main := d.sums()
 	revisions := fmt.Sprint("revision ", main.first)
 	if main.last > main.first {
 		revisions = fmt.Sprint("revisions ", main.first, " to ", main.last)
 	}
 	e.Text = fmt.Sprintf("%d keys were deleted within %s at %s%s",
-		all.keys, lengthOf(main.from, main.until), revisions, d.describeParts(leastPart))
-	prefix := string(wholeSegments(main.prefix))
-	e.Amount, e.Until, e.Topic, e.Advice = all.keys, main.until, prefix, undeleteAdvice(prefix, main)
+		all.keys, lengthOf(main.from, main.until), revisions, d.describeParts(deletionRule.least))
+	e.Amount, e.Until, e.Topic = all.keys, main.until, string(wholeSegments(main.prefix))
 	if own := int64(byDeleted.total(clients)); own > all.keys/2 {
 		e.Culprit, e.CulpritAmount = blame(clients, byDeleted)+" through "+member, own
 	} else if own > all.keys/10 {
@@ -208,29 +206,28 @@ func (d deletions) describe(e *recorded, member string, clients []*row, leastPar
 	}
 }
 
-// undeleteAdvice names the command that brings the keys back. The record escapes bytes that are no text, and the shell
-// would not read them back. So the prefix ends before the first of them.
-//
-// The command never has --without-lease, because a restored key of a lock would hold that lock for ever. undelete
-// itself lists the keys whose lease has ended, and names the flag.
-func undeleteAdvice(prefix string, sum deletionSum) string {
-	for shell.Text(prefix) != prefix {
-		prefix = prefix[:len(prefix)-1]
+// adviseBursts gives each burst of deletions its prefix and the manual's section. It gets no command, because a drained
+// queue looks like an accident. The reader does that, because releases up to 0.7.0 have stored a command.
+func adviseBursts(events []*recorded) {
+	for _, e := range events {
+		if isDeletionBurst(e) {
+			e.Advice = "see " + remedy.InManual("keys.md#bring-keys-back")
+			if e.Topic != "" {
+				e.Advice = "their prefix is " + e.Topic + "; " + e.Advice
+			}
+		}
 	}
-	words := []string{"holdfast", "undelete", fmt.Sprint("--at=", sum.first-1), "--prefix"}
-	if strings.HasPrefix(prefix, "-") {
-		words = append(words, "--")
-	}
-	return "to bring them back: " + shell.Command(append(words, prefix)...)
+}
+
+func isDeletionBurst(e *recorded) bool {
+	return event.Kind(e.Kind) == event.Deletions && e.Until != 0 && !isRangeDeletion(e)
 }
 
 // mergeOlderDeletions dates the deletions that release 0.5.0 has recorded at the start of their period, because a
 // restore to its end would lack the keys. During an upgrade a newer member has counted them too, but without their
 // client.
 func mergeOlderDeletions(events []*recorded) {
-	others := slices.DeleteFunc(slices.Clone(events), func(e *recorded) bool {
-		return event.Kind(e.Kind) != event.Deletions || e.Until == 0
-	})
+	others := slices.DeleteFunc(slices.Clone(events), func(e *recorded) bool { return !isDeletionBurst(e) })
 	for _, old := range events {
 		if event.Kind(old.Kind) != event.Deletions || old.Until != 0 {
 			continue

@@ -11,13 +11,12 @@ import (
 	"holdfast/internal/lib/shell"
 )
 
-// detector reports the periods that stand out, so that the events say where to look. It has three rules: burst for
-// amounts in a period, rise for levels, and loss for the number of keys. No decision of the member depends on it.
+// detector reports the periods that stand out, so that the events say where to look. It has two rules: burst for
+// amounts in a period, and rise for levels. No decision of the member depends on it.
 type detector struct {
 	expired, refused, load, latency burst
 
 	deleted deletionBursts
-	lost    lossReport
 	failed  map[Failure]*burst
 	slowest string // describes the peak of the current burst of latency
 
@@ -71,7 +70,6 @@ func (d *detector) inspect(to *Record, p *holdfastpb.Period, counts exactCounts)
 		}
 	}
 	expired := float64(byCalls.total(expiries))
-	d.lost.inspect(to, counts.lost, clients, int64(expired+0.5))
 	d.deleted.inspect(to, p, counts.deletions, clients)
 	if r := d.expired.observe(expiryRule, p, expired, expiries); r != nil {
 		keys := ""

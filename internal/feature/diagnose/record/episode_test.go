@@ -57,7 +57,8 @@ func TestDeletionsAgainstLedger(t *testing.T) {
 			for _, lasts := range []bool{true, false} {
 				events := storyOf(t, r, r) // as from two members
 				if len(events) != 1 || events[0].Amount != total || events[0].Time != began-1 ||
-					events[0].Lasts != lasts || !strings.HasSuffix(events[0].Text, "--at=100 --prefix /jobs/") {
+					events[0].Lasts != lasts || !strings.Contains(events[0].Text, "revisions 101 to") ||
+					!strings.Contains(events[0].Text, "their prefix is /jobs/;") {
 					t.Fatalf("seed %d: %d keys from %d on: %v", seed, total, began, events)
 				}
 				period(200, 0)
@@ -155,7 +156,7 @@ func TestGoldenEpisodes(t *testing.T) {
 		}
 		mustTell(t, Open("m1", vfs.Default, path), "The archive fails; that ended after 30 s\n"+
 			"1200 keys were deleted within 10 s at revisions 5 to 6, mostly Txn of /a/b by user u through m1; "+
-			"it was not over at 2000-01-01T00:00:20Z; to bring them back: holdfast undelete --at=4 --prefix /a/\n")
+			"it was not over at 2000-01-01T00:00:20Z; their prefix is /a/; see keys.md#bring-keys-back in the manual\n")
 	})
 }
 

@@ -42,6 +42,7 @@ type Record struct {
 		allowances  map[event.Kind]*allowance
 		lastBackups []*holdfastpb.RecordedEvent // the oldest first
 		crashes     []int64                     // the times of those before this start; see recentCrashes
+		jobCalls    []jobCall                   // the last range deletions
 		episodes    map[episodeKey]*openEpisode
 		unhealthy   bool // see noteDisturbance
 		disturbed   time.Time

@@ -25,27 +25,42 @@ func mergeEnds(events []*recorded) {
 	}
 }
 
-// minRegular is the number of compactions from which a caller may have a schedule.
+// minRegular is the number of events from which a caller may have a schedule.
 const minRegular = 4
 
-// foldCompactions keeps the last of each caller's regular compactions. Those are as far from another as most are.
-func foldCompactions(events []*recorded) []*recorded {
+// A schedule is the regular events of one caller. Those are as far from another as most are.
+type schedule struct {
+	earlier  []*recorded
+	last     *recorded
+	interval int64
+}
+
+// describe returns what the last event says about the earlier ones.
+func (s schedule) describe() string {
+	return fmt.Sprintf(", as %d times before, every %s since %s",
+		len(s.earlier), lengthOf(0, s.interval), formatMillis(s.earlier[0].Time))
+}
+
+func findSchedules(events []*recorded, callerOf func(*recorded) string) (found []schedule) {
 	byCaller := map[string][]*recorded{}
 	for _, e := range events {
-		if event.Kind(e.Kind) == event.Compaction {
-			byCaller[e.Topic] = append(byCaller[e.Topic], e)
+		byCaller[callerOf(e)] = append(byCaller[callerOf(e)], e)
+	}
+	for _, list := range byCaller {
+		if regular, interval := regularOnes(list); len(regular) >= minRegular {
+			found = append(found, schedule{regular[:len(regular)-1], regular[len(regular)-1], interval})
 		}
 	}
+	return found
+}
+
+// foldCompactions keeps the last of each caller's regular compactions.
+func foldCompactions(events []*recorded) []*recorded {
+	isOther := func(e *recorded) bool { return event.Kind(e.Kind) != event.Compaction }
 	folded := map[*recorded]bool{}
-	for _, list := range byCaller {
-		regular, interval := regularOnes(list)
-		if len(regular) < minRegular {
-			continue
-		}
-		earlier, last := regular[:len(regular)-1], regular[len(regular)-1]
-		last.Text += fmt.Sprintf(", as %d times before, every %s since %s",
-			len(earlier), lengthOf(0, interval), formatMillis(earlier[0].Time))
-		for _, e := range earlier {
+	for _, s := range findSchedules(slices.DeleteFunc(slices.Clone(events), isOther), (*recorded).GetTopic) {
+		s.last.Text += s.describe()
+		for _, e := range s.earlier {
 			folded[e] = true
 		}
 	}

@@ -20,7 +20,6 @@ type Sampler struct {
 		sync.Mutex
 		rows []*holdfastpb.ClientLoad
 		kept int // since the last Tick or the last raise of the threshold
-		loss loss
 		exactCounts
 	}
 }
@@ -29,7 +28,6 @@ type Sampler struct {
 type exactCounts struct {
 	deletions deletions
 	failures  failures
-	lost      lossState
 }
 
 const (
@@ -118,7 +116,6 @@ func (s *Sampler) moveTo(p *holdfastpb.Period) exactCounts {
 	defer s.mu.Unlock()
 	p.Clients = append(p.Clients, s.mu.rows...)
 	counts := s.mu.exactCounts
-	counts.lost = s.mu.loss.endPeriod()
 	s.mu.rows, s.mu.exactCounts = nil, exactCounts{}
 	return counts
 }

@@ -61,6 +61,8 @@ func Story(q *holdfastpb.EventsRequest, parts []*holdfastpb.EventsResponse) *hol
 		return max(e.Time, e.Until) < q.Since || q.Until != 0 && e.Time > q.Until
 	})
 	mergeEnds(events)
+	mergeRangeDeletions(events)
+	adviseBursts(events)
 	for _, e := range foldCompactions(events) {
 		if completeText(e); e.Incident || !q.Incidents {
 			story.Events = append(story.Events, e)
@@ -105,7 +107,8 @@ func Notable(events []*recorded) []*recorded {
 	newest, count, latest := map[topic]*recorded{}, map[topic]int{}, map[string]topic{}
 	for _, e := range events {
 		t := topic{e.Kind, e.Topic}
-		hidesLine := e.Merged && newest[t] != nil && !newest[t].Merged
+		// Merged deletions may have other prefixes than the line that tells them, and would take its place.
+		hidesLine := e.Merged && (newest[t] != nil && !newest[t].Merged || event.Kind(e.Kind) == event.Deletions)
 		if hidesLine || event.Kind(e.Kind) == event.Finding && e.Lasts {
 			continue
 		}

@@ -64,7 +64,7 @@ func TestIncidentIsOneLine(t *testing.T) {
 		"a deletion in 0.5.0": {[][]*recorded{{older()}}, "100 m2 saw 700 deletions, mostly by user cleaner\n"},
 		"a deletion during an upgrade": {
 			[][]*recorded{{older(), lasting(of("m1", 103, event.Deletions, "saw 700"), 104)}},
-			"103 m1 saw 700, mostly by user cleaner through m2\n"},
+			"103 m1 saw 700, mostly by user cleaner through m2; see keys.md#bring-keys-back in the manual\n"},
 	} {
 		parts := []*holdfastpb.EventsResponse{{}, {}, {}}
 		for _, events := range scene.events {
