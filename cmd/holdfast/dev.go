@@ -83,9 +83,7 @@ func devCommand() *cobra.Command {
 			if !signal.Ignored(syscall.SIGHUP) { // for example by nohup
 				signals = append(signals, syscall.SIGHUP)
 			}
-			ctx, stop := signal.NotifyContext(cmd.Context(), signals...)
-			defer stop()
-			return d.run(ctx, stop)
+			return d.run(untilStopRequest(cmd.Context(), func() {}, signals...))
 		},
 	}
 	c.Flags().IntVar(&d.members, "members", 3, "how many members")
@@ -96,7 +94,7 @@ func devCommand() *cobra.Command {
 }
 
 // run starts the cluster. It stops it when ctx ends or all members have ended.
-func (d *devCluster) run(ctx context.Context, stop func()) (err error) {
+func (d *devCluster) run(ctx context.Context) (err error) {
 	if d.members < 1 || d.members > maxDevMembers {
 		return d.fail("--members is %d, but must be from 1 to %d", d.members, maxDevMembers)
 	}
@@ -134,7 +132,6 @@ func (d *devCluster) run(ctx context.Context, stop func()) (err error) {
 	if d.allExited = d.wait(ctx); d.allExited {
 		return d.fail("no member is left of those that this command has started")
 	}
-	stop() // a second signal ends the process at once
 	fmt.Fprintln(d.out, "Stopping the cluster.")
 	return nil
 }

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -78,19 +79,24 @@ func serve(program string, args []string) int {
 			return exitFailed
 		}
 	}
+	var running atomic.Pointer[daemon.Member]
+	recordStop := func() {
+		if m := running.Load(); m != nil {
+			m.RecordStop()
+		}
+	}
 	// From here on, a signal cancels the start.
-	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
-	defer stop()
-	context.AfterFunc(ctx, stop) // a second signal ends the process at once
+	ctx := untilStopRequest(context.Background(), recordStop, syscall.SIGTERM, syscall.SIGINT)
 	limitMemory(&c)
 	go tuneCollector(ctx, c.GarbageBytes)
-	return runMember(ctx, c, fs.FileMode(0o777&^sharedUmask), logger, console)
+	return runMember(ctx, c, fs.FileMode(0o777&^sharedUmask), logger, console, running.Store)
 }
 
 // runMember starts a member and returns the exit code when it has ended. A
 // signal ends ctx. A member that the cluster removes although it is still in
 // --peers is started again, and joins anew.
-func runMember(ctx context.Context, c config.Config, socketMode fs.FileMode, logger *zap.Logger, console bool) int {
+func runMember(ctx context.Context, c config.Config, socketMode fs.FileMode, logger *zap.Logger, console bool,
+	onStart func(*daemon.Member)) int {
 	options := daemon.Options{Logger: logger, Starting: extendStart, SocketMode: socketMode, Sweeping: exactTimers}
 	m, err := daemon.Start(ctx, c, options)
 	if err != nil {
@@ -108,6 +114,7 @@ func runMember(ctx context.Context, c config.Config, socketMode fs.FileMode, log
 		fail(logger, console, "could not start: "+err.Error())
 		return exitFailed
 	}
+	onStart(m)
 	if !c.AsEtcd() || awaitReady(ctx, m) {
 		printReady(logger, console, m)
 		// A systemd unit with Type=notify, like etcd's, counts as started after this. Without systemd it does nothing.
@@ -124,7 +131,7 @@ func runMember(ctx context.Context, c config.Config, socketMode fs.FileMode, log
 			return exitFailed
 		}
 		report(logger.Warn, console, "the cluster has removed this member, but it is still listed, so it asks to join again")
-		return runMember(ctx, c, socketMode, logger, console)
+		return runMember(ctx, c, socketMode, logger, console, onStart)
 	}
 	_, _ = systemd.SdNotify(false, systemd.SdNotifyStopping+"\nSTATUS=")
 	started := time.Now()
@@ -201,7 +208,7 @@ func endBySignal(logger *zap.Logger) int {
 	}
 	flushLog(logger)
 	signal.Reset(syscall.SIGTERM)
-	if self, err := os.FindProcess(os.Getpid()); err == nil && self.Signal(syscall.SIGTERM) == nil {
+	if raise(syscall.SIGTERM) {
 		time.Sleep(time.Second) // the process ends during this sleep, unless it ignores the signal
 	}
 	return exitOK

@@ -543,6 +543,10 @@ func (m *Member) Close() error {
 	return failed
 }
 
+// RecordStop is for a process that was asked to end without waiting for Close. The next start then reports no crash.
+// It waits for a stalled disk for at most a second.
+func (m *Member) RecordStop() { m.features.CloseRecord(m.Err()) }
+
 // shutdown closes all parts and reports whether it has finished in time. It also works after a failed start.
 func (m *Member) shutdown(failure error) (closed bool) {
 	// The record is closed after the node, so that it has the handover. If a part hangs, it must still get the stop.

@@ -1,0 +1,39 @@
+package main
+
+import (
+	"context"
+	"os"
+	"os/signal"
+	"time"
+)
+
+// oneRequest is the time within which several signals are one request to stop. A unit whose ExecStop sends SIGTERM gets
+// another one from systemd.
+const oneRequest = 250 * time.Millisecond
+
+// untilStopRequest returns a context that ends at the first of the signals. A later request calls beforeExit, and then
+// ends the process by its signal.
+func untilStopRequest(parent context.Context, beforeExit func(), signals ...os.Signal) context.Context {
+	ctx, cancel := context.WithCancel(parent)
+	received := make(chan os.Signal, 1)
+	signal.Notify(received, signals...)
+	go func() {
+		<-received
+		first := time.Now()
+		cancel()
+		later := <-received
+		for time.Since(first) < oneRequest {
+			later = <-received
+		}
+		signal.Stop(received)
+		beforeExit()
+		raise(later)
+	}()
+	return ctx
+}
+
+// raise sends a signal to this process, and reports whether it could.
+func raise(s os.Signal) bool {
+	self, err := os.FindProcess(os.Getpid())
+	return err == nil && self.Signal(s) == nil
+}
