@@ -7,6 +7,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"holdfast/internal/cluster/watch"
+	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/metric"
 	"holdfast/internal/lib/recent"
 	"holdfast/internal/state/lease"
@@ -29,6 +30,10 @@ type metrics struct {
 	readsSlow       prometheus.Counter
 	slowApplies     prometheus.Counter
 
+	// As in etcd, leaderChanges also counts a leader that this member has lost and found again. elections does not.
+	elections *recent.Counter
+	ledTerm   ident.Term // the last one in which this member has known a leader; only the loop uses it
+
 	snapshotApplying prometheus.Gauge // the transport has the metrics of the transfers
 	snapshotsAdopted prometheus.Counter
 	snapshotBytes    prometheus.Counter
@@ -42,8 +47,8 @@ func newMetrics(r prometheus.Registerer) *metrics {
 	// etcd's buckets, from 1 ms doubling up to 8 s, and a few below for fast disks.
 	buckets := append([]float64{0.0001, 0.00025, 0.0005}, prometheus.ExponentialBuckets(0.001, 2, 14)...)
 	f := promauto.With(r)
-	leaderChanges := recent.NewCounter(r, "holdfast_recent_leader_changes", "leader changes", 2*time.Hour,
-		metric.Counter(r, "etcd_server_leader_changes_seen_total", "Leader changes that this member has seen."))
+	elections := recent.NewCounter(r, "holdfast_recent_leader_changes", "leader changes", 2*time.Hour,
+		prometheus.NewCounter(prometheus.CounterOpts{Name: "elections"})) // their total is not exported
 	return &metrics{
 		logSync: recent.NewLatency(r, "holdfast_recent_log_sync", "syncs of the log", nil, f.NewHistogram(prometheus.HistogramOpts{
 			Name: "etcd_disk_wal_fsync_duration_seconds", Help: "The fsync latency of the log.", Buckets: buckets}), buckets),
@@ -52,7 +57,8 @@ func newMetrics(r prometheus.Registerer) *metrics {
 		proposalsFailed:  metric.Counter(r, "etcd_server_proposals_failed_total", "Commands that were not applied: rejected by a full queue, or timed out."),
 		hasLeader:        metric.Gauge(r, "etcd_server_has_leader", "Whether a leader is known: 1 or 0."),
 		isLeader:         metric.Gauge(r, "etcd_server_is_leader", "Whether this member is the leader: 1 or 0."),
-		leaderChanges:    leaderChanges,
+		leaderChanges:    metric.Counter(r, "etcd_server_leader_changes_seen_total", "Leader changes that this member has seen."),
+		elections:        elections,
 		committed:        metric.Gauge(r, "etcd_server_proposals_committed_total", "The index of the last committed entry."),
 		appliedIndex:     metric.Gauge(r, "etcd_server_proposals_applied_total", "The index of the last applied entry."),
 		isLearner:        metric.Gauge(r, "etcd_server_is_learner", "Whether this member is a learner: 1 or 0."),
@@ -103,6 +109,12 @@ func (m *metrics) status(old, s *Status) {
 	m.isLearner.Set(metric.Bool(s.Learner || s.Observer))
 	if old != nil && s.Leader != 0 && old.Leader != s.Leader {
 		m.leaderChanges.Inc()
+	}
+	if s.Leader != 0 && s.Term != m.ledTerm {
+		if m.ledTerm != 0 {
+			m.elections.Inc()
+		}
+		m.ledTerm = s.Term
 	}
 }
 

@@ -162,3 +162,36 @@ func TestSlowConnectionIsKept(t *testing.T) {
 		}
 	})
 }
+
+// Short outages do not count as round trips, but a lasting delay does.
+func TestOutageIsNoRoundTrip(t *testing.T) {
+	memnet.Virtual(t, func(t *testing.T) {
+		var downUntil, delay atomic.Int64
+		a := start(t, 1, func(c *Config, _ *member) {
+			c.Limits = Limits{} // the defaults
+			dial := c.Dial
+			c.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
+				conn, err := dial(ctx, network, address)
+				if err != nil {
+					return nil, err
+				}
+				return lateConn{conn, func() {
+					time.Sleep(max(time.Until(time.Unix(downUntil.Load(), 0)), time.Duration(delay.Load())))
+				}}, nil
+			}
+		})
+		acquaint(a, start(t, 2, new(firewall).install))
+		for range 7 {
+			time.Sleep(10 * time.Second)
+			downUntil.Store(time.Now().Unix() + 3)
+		}
+		if slowest := slowestRoundTrip(t, a.Transport.peer(2)); slowest > 10*time.Millisecond {
+			t.Errorf("after outages, a round trip takes %v", slowest)
+		}
+		delay.Store(int64(300 * time.Millisecond))
+		time.Sleep(20 * time.Second)
+		if slowest := slowestRoundTrip(t, a.Transport.peer(2)); slowest < 200*time.Millisecond || slowest > time.Second {
+			t.Errorf("with a delay of 300 ms, a round trip takes %v", slowest)
+		}
+	})
+}

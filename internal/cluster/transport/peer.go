@@ -37,10 +37,11 @@ type peer struct {
 
 		hello       Hello
 		hasHello    bool
-		outbound    bool      // the urgent link is up
-		answered    time.Time // when the last probe on the urgent link was answered
-		heard       time.Time // like answered, but kept when the link is down
-		inbound     int       // urgent connections from the peer
+		outbound    bool          // the urgent link is up
+		answered    time.Time     // when the last probe on the urgent link was answered
+		heard       time.Time     // like answered, but kept when the link is down
+		roundTrip   time.Duration // of that probe
+		inbound     int           // urgent connections from the peer
 		active      bool
 		since       time.Time
 		clock       clockOffset
@@ -133,11 +134,13 @@ func (p *peer) setOutbound(connected bool) {
 func (p *peer) recordProbe(sent time.Time, roundTrip time.Duration, wall time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	// The peer reads a connection only after it has waited for the one that it replaces: see awaitLastMessages.
-	// So the first answer on such a connection says nothing about the network.
-	if reconnected := p.mu.answered.IsZero() && !p.mu.heard.IsZero(); !reconnected {
-		p.metrics.roundTrip.Observe(roundTrip.Seconds())
+	// A single probe may have waited out an outage, or the connection that its own replaces. The next one is sent only
+	// after its answer. So a delay counts as far as two probes in a row have had it.
+	if p.mu.heard.IsZero() {
+		p.mu.roundTrip = roundTrip
 	}
+	p.metrics.roundTrip.Observe(min(roundTrip, p.mu.roundTrip).Seconds())
+	p.mu.roundTrip = roundTrip
 	p.mu.answered = time.Now()
 	p.mu.heard = p.mu.answered
 	p.mu.clock.add(wall.Sub(sent.Add(roundTrip/2)), roundTrip)
