@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"path/filepath"
 
+	"holdfast/internal/feature/diagnose/remedy"
 	"holdfast/internal/lib/directory"
 	"holdfast/internal/lib/shell"
 )
@@ -26,8 +27,9 @@ func explainOwner(err error, self uint32, dirs ...string) error {
 		for _, path := range []string{refused.Path, filepath.Join(dir, filepath.Dir(inside)), dir} {
 			if owner, failed := directory.Owner(path); failed == nil && owner != self {
 				name := directory.UserName(self)
-				return fmt.Errorf("%w; %s belongs to %s, but this process runs as %s: run as root \"%s\"",
-					err, path, directory.UserName(owner), name, shell.Command("chown", "-R", name, dir))
+				return fmt.Errorf("%w; %s belongs to %s, but this process runs as %s. %s",
+					err, path, directory.UserName(owner), name,
+					remedy.TakeDirectory.Text(remedy.Shape{}, "{command}", shell.Command("chown", "-R", name, dir)))
 			}
 		}
 	}

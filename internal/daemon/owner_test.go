@@ -15,7 +15,7 @@ import (
 func TestRefusedFileNamesItsOwner(t *testing.T) {
 	dir, owner := t.TempDir(), uint32(os.Geteuid())
 	const other = 54321
-	advice := fmt.Sprintf("%s belongs to %s, but this process runs as 54321: run as root \"chown -R 54321 %[1]s\"", dir, directory.UserName(owner))
+	advice := fmt.Sprintf("%s belongs to %s, but this process runs as 54321. Only if", dir, directory.UserName(owner))
 	for _, c := range []struct {
 		path    string
 		cause   error
@@ -29,7 +29,7 @@ func TestRefusedFileNamesItsOwner(t *testing.T) {
 		{dir + ".key", syscall.EACCES, other, false},
 	} {
 		err := explainOwner(fmt.Errorf("check: %w", &fs.PathError{Op: "open", Path: c.path, Err: c.cause}), c.self, "", dir)
-		if !errors.Is(err, c.cause) || strings.HasSuffix(err.Error(), advice) != c.advised || strings.Contains(err.Error(), "chown") != c.advised {
+		if !errors.Is(err, c.cause) || strings.Contains(err.Error(), advice) != c.advised || strings.Contains(err.Error(), "chown -R 54321 "+dir) != c.advised {
 			t.Errorf("%+v: %v", c, err)
 		}
 	}

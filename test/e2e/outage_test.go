@@ -342,7 +342,7 @@ func TestDisasterPageIntegration(t *testing.T) {
 	a = expect("A member is damaged or has different data")
 	waitFor(t, "the damaged member, which cannot check the password, to advise a repair", func() bool {
 		r := servertest.Run(t, "", "status", "--endpoints="+o.endpoint(2), "--user=root:"+o.password)
-		return r.Code == 2 && strings.Contains(r.Stdout, "Next: holdfast member repair NAME")
+		return r.Code == 2 && strings.Contains(r.Stdout, "holdfast member repair NAME")
 	})
 	for name, said := range map[string]string{"m2": "nothing to repair", "m9": "0 members have the name"} {
 		if r := o.run(strings.Replace(a.Verdict.Next, " m3 ", " "+name+" ", 1)); r.Code != 1 || !strings.Contains(r.Stderr, said) {

@@ -56,7 +56,7 @@ func doctorCommand() *cobra.Command {
 			summary.Findings, err = examineDirectory(cmd, dataDir, &keys)
 		} else {
 			summary, err = doctor.Cluster(cmd.Context(), doctor.Options{Spec: to.Spec, Timeout: to.Timeout,
-				ConnectionFlags: to.Flags, DefaultEndpoint: to.DefaultEndpoint})
+				ConnectionFlags: to.Flags, DefaultEndpoint: to.DefaultEndpoint, Installed: connect.Installed()})
 		}
 		if err != nil {
 			return err

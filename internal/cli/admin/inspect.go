@@ -142,7 +142,7 @@ func dumpLog(out io.Writer, dataDir string, d *datadir.Dir, printRecords bool, r
 	if r.Damage != nil {
 		fmt.Fprintf(out, "DAMAGED          %v\n", r.Damage)
 		fmt.Fprintf(out, "behind it        %d intact records\n", r.Behind)
-		fmt.Fprintf(out, "Restore the member from a backup, or remove it from its cluster and let it join again; "+
+		fmt.Fprintf(out, adviceAskDoctor+" "+
 			"\"%s\" shows what would be lost by cutting the log, which is the last resort.\n", shell.Command("holdfast", "inspect", "wal", "--cut", "--data-dir="+dataDir))
 		return errDamaged
 	}
@@ -264,7 +264,7 @@ func checkStore(cmd *cobra.Command, out io.Writer, fs vfs.FS, dir string) error 
 		fmt.Fprintf(out, "DAMAGED          %v\n", c)
 	}
 	if len(broken) > 0 {
-		fmt.Fprintln(out, "Restore the member from a backup, or remove it from its cluster and let it join again.")
+		fmt.Fprintln(out, adviceAskDoctor)
 		return errDamaged
 	}
 	db, err := store.OpenReadOnly(fs, dir, store.Options{})
@@ -286,3 +286,5 @@ func checkStore(cmd *cobra.Command, out io.Writer, fs vfs.FS, dir string) error 
 	_, err = fmt.Fprintln(out, "The store is whole.")
 	return err
 }
+
+const adviceAskDoctor = `"holdfast doctor --data-dir=DIRECTORY" says what to do.`

@@ -46,7 +46,7 @@ func statusCommand() *cobra.Command {
 			return cmdline.BadArguments("--write-out is %q, but status supports simple, json and table", form)
 		}
 		s, err := doctor.Cluster(cmd.Context(), doctor.Options{Spec: to.Spec, Timeout: to.Timeout,
-			ConnectionFlags: to.Flags, DefaultEndpoint: to.DefaultEndpoint, Quick: true})
+			ConnectionFlags: to.Flags, DefaultEndpoint: to.DefaultEndpoint, Installed: connect.Installed(), Quick: true})
 		if err != nil {
 			return cmdline.BadArguments("%w", err)
 		}

@@ -129,7 +129,7 @@ func (g *Guard) Advise(failure error) error {
 		return failure
 	}
 	if g.isSoleVoter() {
-		return fmt.Errorf("%w; restore the data directory from a backup; \"holdfast inspect store --check\" lists all that is damaged", failure)
+		return fmt.Errorf("%w; \"holdfast doctor --data-dir=DIRECTORY\" lists all that is damaged, and what to do", failure)
 	}
 	return fmt.Errorf("%w; start the member again: it then serves nothing, and \"%s\" fetches its "+
 		"state again from the other members", failure, g.RepairCommand)

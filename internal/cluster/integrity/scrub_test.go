@@ -132,7 +132,7 @@ func TestScrubPinsNoGarbage(t *testing.T) {
 // error that names the file and the remedy. In a cluster the next start begins in quarantine, and
 // the same damage does not stop the member again.
 func TestScrubFindsDamage(t *testing.T) {
-	for members, advice := range map[int]string{1: "from a backup", 3: "holdfast member repair"} {
+	for members, advice := range map[int]string{1: "holdfast doctor", 3: "holdfast member repair"} {
 		if members > 1 && testing.Short() {
 			continue // three members that idle for minutes
 		}

@@ -3,6 +3,7 @@ package wiring
 import (
 	"errors"
 	"fmt"
+	"holdfast/internal/config"
 	"holdfast/internal/storage/store"
 	"holdfast/internal/storage/wal"
 	"os"
@@ -11,12 +12,14 @@ import (
 	"testing"
 )
 
+var withAdvice = (&Core{config: &config.Config{}}).withAdvice
+
 // If a member of a cluster cannot open its store, the advice is to replace the member. With an
 // empty directory or old data it would have forgotten what it acknowledged.
 func TestAdvise(t *testing.T) {
 	cause := errors.New("the store is damaged")
 	err := withAdvice(cause)
-	if !errors.Is(err, cause) || !strings.Contains(err.Error(), "holdfast member replace") || strings.Contains(err.Error(), "--data-dir") {
+	if !errors.Is(err, cause) || !strings.Contains(err.Error(), "holdfast member replace") || strings.Contains(err.Error(), "empty data directory") {
 		t.Errorf("the advice is: %v", err)
 	}
 }

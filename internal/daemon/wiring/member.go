@@ -20,10 +20,8 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -341,37 +339,37 @@ func (m *Core) openData() (err error) {
 	c, fs, dir := m.config, m.o.FS, m.dir
 	warn := func(format string, args ...any) { m.o.Logger.Warn(fmt.Sprintf(format, args...)) }
 	if m.marks, err = dir.Marks(); err != nil {
-		return err
+		return m.adviseOnDirectory(err)
 	}
 	if err := dir.RemoveStaleStores(); err != nil { // left by snapshots: incomplete or replaced stores
 		return err
 	}
 	if err := errors.Join(m.keep(dir.Path()), m.keep(dir.LogDir())); err != nil {
-		return withAdvice(err)
+		return m.withAdvice(err)
 	}
 	m.storeDamaged = m.marks.Quarantine.Damaged
 	id := dir.Identity()
 	if m.db, err = m.openStore(dir.StoreDir()); err != nil {
 		m.estimateDeletionBytes()
-		return withAdvice(err)
+		return m.withAdvice(err)
 	}
 	applied, err := m.db.Applied()
 	if err != nil {
-		return withAdvice(err)
+		return m.withAdvice(err)
 	}
 	if err := machine.CheckVersion(applied.MachineVersion); err != nil {
 		return err // before the log is opened, which may write to it
 	}
 	deletionBytes, err := machine.StoredDeletionBytes(m.db, &applied)
 	if err != nil {
-		return withAdvice(err)
+		return m.withAdvice(err)
 	}
 	m.deletionBytes.Store(deletionBytes)
 	// A store from a snapshot has a mark until the log has been reset to match
 	// it. wal.Open completes that after a crash.
 	adopted, err := m.db.Adopted()
 	if err != nil {
-		return withAdvice(err)
+		return m.withAdvice(err)
 	}
 	m.log, err = wal.Open(fs, dir.LogDir(), id, wal.Witness{Applied: applied.Position, Adopted: adopted}, wal.Options{
 		SegmentBytes: m.o.Sizes.SegmentBytes,
@@ -380,12 +378,15 @@ func (m *Core) openData() (err error) {
 		Cipher:       dir.LogCipher(),
 	})
 	if err != nil {
-		return withAdvice(err)
+		return m.withAdvice(err)
 	}
 	if err := m.db.ForgetAdoption(); err != nil {
-		return withAdvice(err)
+		return m.withAdvice(err)
 	}
 	m.state, err = m.openMachine(m.db, machine.Options{Undoing: m.undoing()})
+	if errors.Is(err, machine.ErrCursor) {
+		return m.withRemedies(err)
+	}
 	return err
 }
 
@@ -397,7 +398,7 @@ func (m *Core) openDir() error {
 		Keys: datadir.KeyOptions{Ring: m.o.Keys, Plain: !c.EncryptDataDir, EmptyFlag: c.EmptyKeyFlag(), Retry: m.o.AwaitKey}, ScratchDir: c.ScratchDir,
 	})
 	if err != nil {
-		return err
+		return m.adviseOnDirectory(err)
 	}
 	m.dir = dir
 	for _, w := range dir.Warnings() {
@@ -605,31 +606,6 @@ func (m *Core) Stop() {
 		<-m.nodeDone
 		m.fileTasks.Wait()
 	}
-}
-
-// withAdvice adds to an error of opening the log or the store what an operator can do. Damage of the log already has
-// advice. If the operating system has refused something, nothing is damaged, and the advice is to remove the cause.
-func withAdvice(err error) error {
-	if _, ok := errors.AsType[*wal.Corruption](err); ok || isFullDisk(err) { // see explainFullDisk
-		return err
-	}
-	if errors.Is(err, store.ErrNewer) || errors.Is(err, wal.ErrNewerFormat) {
-		return fmt.Errorf("%w; nothing is damaged: start the member with the release that ran it last, or a later one", err)
-	}
-	for _, cause := range []struct {
-		errnos []syscall.Errno
-		advice string
-	}{
-		{[]syscall.Errno{syscall.EACCES, syscall.EPERM, syscall.EROFS}, "make the member's user the owner of the data directory and its contents"},
-		{[]syscall.Errno{syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM}, "raise that system limit"},
-	} {
-		if slices.ContainsFunc(cause.errnos, func(e syscall.Errno) bool { return errors.Is(err, e) }) {
-			return fmt.Errorf("%w; nothing is lost: %s, and start the member again", err, cause.advice)
-		}
-	}
-	return fmt.Errorf("%w; \"holdfast inspect\" shows what is there; if the cluster has quorum, replace this member (holdfast member "+
-		"replace), as neither an older copy of its data nor an empty directory may take its place; restore a single-member cluster from "+
-		"a backup (holdfast snapshot restore); if only its log is lost, \"holdfast snapshot export --without-log\" saves what the store has", err)
 }
 
 // orOff translates a setting whose 0 means "off" or "none" for an option whose 0 means the default.

@@ -61,10 +61,10 @@ func (m *Core) openMember() error {
 		return err
 	}
 	if err := m.raiseTerm(b.Term); err != nil {
-		return withAdvice(err)
+		return m.withAdvice(err)
 	}
 	if err := m.completeRecovery(); err != nil {
-		return fmt.Errorf("complete the recovery; the next start continues it: %w", withAdvice(err))
+		return fmt.Errorf("complete the recovery; the next start continues it: %w", m.withAdvice(err))
 	}
 	m.reportRestore()
 	return m.forceNewCluster()

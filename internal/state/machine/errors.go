@@ -49,5 +49,5 @@ var (
 	// ErrNewerMachine: the store was written by a machine version that this program does not support.
 	ErrNewerMachine = fmt.Errorf("%w; start the member with that version or a later one", store.ErrNewer)
 	// ErrCursor: the cursor of an unfinished command is damaged or does not match the log.
-	ErrCursor = errors.New("the record of a command that was interrupted does not fit; restore the directory from a backup, or remove this member and let it join anew")
+	ErrCursor = errors.New("the record of a command that was interrupted does not fit")
 )

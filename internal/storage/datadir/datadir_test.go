@@ -380,7 +380,7 @@ func TestPermissions(t *testing.T) {
 	if d, err = Open(fs, path, Options{}); err != nil {
 		t.Fatal(err)
 	}
-	if w := d.Warnings(); len(w) != 1 || !strings.Contains(w[0], "0755") || !strings.Contains(w[0], "chmod 700 "+path) {
+	if w := d.Warnings(); len(w) != 1 || !strings.Contains(w[0], "0755") || strings.Contains(w[0], "chmod") {
 		t.Errorf("warnings: %q", w)
 	}
 	mustClose(t, d)

@@ -56,8 +56,7 @@ type Corruption struct {
 }
 
 func (c *Corruption) Error() string {
-	return fmt.Sprintf("%s is damaged at offset %d: %s. Do not change anything in the data directory; restore the "+
-		"member from a backup, or remove it from its cluster and add it again.", c.File, c.Offset, c.What)
+	return fmt.Sprintf("%s is damaged at offset %d: %s.", c.File, c.Offset, c.What)
 }
 
 // Is reports whether target is ErrCorrupt.

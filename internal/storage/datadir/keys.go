@@ -58,8 +58,7 @@ func (d *Dir) readKeys() ([]crypt.Wrapping, error) {
 		return nil, err
 	}
 	if !exists {
-		return nil, newOpenError(ErrUnpaired, "%s is encrypted, but holds no file KEYS, without which no master key opens it. Bring the file back, or "+
-			"restore the member from a backup.", d.path)
+		return nil, newOpenError(ErrUnpaired, "%s is encrypted, but holds no file KEYS, without which no master key opens it. Bring the file back.", d.path)
 	}
 	lines, err := unseal(keysMagic, path, content)
 	if err != nil {
@@ -71,7 +70,7 @@ func (d *Dir) readKeys() ([]crypt.Wrapping, error) {
 	}
 	if wrappings[0].DataKey != *d.keyID {
 		return nil, newOpenError(ErrUnpaired, "%s belongs to another data directory: it has the data key %v, and FORMAT names %v. Bring this "+
-			"directory's own file back, or restore the member from a backup.", path, wrappings[0].DataKey, *d.keyID)
+			"directory's own file back.", path, wrappings[0].DataKey, *d.keyID)
 	}
 	return wrappings, nil
 }

@@ -46,6 +46,17 @@ func (d *Dir) readLogFolder() (string, error) {
 	return d.readItem(walDirName, walDirMagic, "path", IsLogFolder)
 }
 
+// leadsToLog reports whether an entry of the data directory contains the log, because --wal-dir has named it.
+func (d *Dir) leadsToLog(name string) bool {
+	folder, _ := d.readLogFolder() // findLogFolder reports the error
+	for ; folder != filepath.Dir(folder); folder = filepath.Dir(folder) {
+		if isSameFolder(folder, d.join(name)) {
+			return true
+		}
+	}
+	return false
+}
+
 func encodeLogFolder(path string) []byte {
 	return encodeList(walDirMagic, []string{path}, "path")
 }
@@ -136,7 +147,7 @@ func (d *Dir) findLogFolder() error {
 	}
 	if !hasLog(folder) {
 		return newOpenError(ErrUnpaired, "The log of the member in %s belongs in %s, but is not there. Mount its disk at that path, or start the member "+
-			"with --wal-dir set to the directory to which %s was moved, or restore it from a backup."+exportAdvice, d.root, folder, d.fs.PathBase(folder))
+			"with --wal-dir set to the directory to which %s was moved."+exportAdvice, d.root, folder, d.fs.PathBase(folder))
 	}
 	if err := d.useLogFolder(folder); err != nil || folder == recorded || d.options.ReadOnly {
 		return err

@@ -164,8 +164,7 @@ func (d *Dir) load() error {
 		return d.removeUnfinishedInit()
 	case has(logName) || has(storeName) || slices.ContainsFunc(names, isStoreName):
 		return newOpenError(ErrNoFormat, "%s holds a log or a store but no file FORMAT, so the owner of the data is unknown. If "+
-			"FORMAT was lost in copying, copy the directory again; if the data is not needed, give --data-dir an empty "+
-			"directory.", d.path)
+			"FORMAT was lost in copying, copy the directory again.", d.path)
 	case d.Nested() && has(snapName):
 		return newOpenError(ErrNoFormat, "%s holds member/snap/db but no data. In a Holdfast directory that file is only a placeholder, so a copy "+
 			"of it is not a backup. Restore a snapshot or a backup, or remove the folder member to start empty.", d.root)
@@ -185,13 +184,12 @@ func (d *Dir) loadInitialized(names []string) error {
 	switch {
 	case hasStore && !hasLog:
 		return newOpenError(ErrUnpaired, "%s holds a store but no log. The latest acknowledged writes are only in the log, so the member "+
-			"does not start with the store alone. Bring the directory log back, or restore the member from a backup."+exportAdvice, d.path)
+			"does not start with the store alone. Bring the directory log back."+exportAdvice, d.path)
 	case hasLog && !hasStore:
 		return newOpenError(ErrUnpaired, "%s holds a log but no store. The log does not go back to the beginning, so the member does "+
-			"not start with it alone. Bring the directory store-N back, or restore the member from a backup.", d.path)
+			"not start with it alone. Bring the directory store-N back.", d.path)
 	case !hasLog:
-		return newOpenError(ErrUnpaired, "%s holds neither a log nor a store, but its file FORMAT says that it did. Bring both back, or "+
-			"restore the member from a backup.", d.path)
+		return newOpenError(ErrUnpaired, "%s holds neither a log nor a store, but its file FORMAT says that it did. Bring both back.", d.path)
 	}
 	content, exists, err := d.readSealed(storeName)
 	if err != nil {
@@ -199,14 +197,14 @@ func (d *Dir) loadInitialized(names []string) error {
 	}
 	if !exists {
 		return newOpenError(ErrUnpaired, "%s holds no file STORE, so it is unknown which of its stores is current. Bring the file "+
-			"back, or restore the member from a backup.", d.path)
+			"back.", d.path)
 	}
 	if d.store, err = decodeStore(d.join(storeName), content); err != nil {
 		return err
 	}
 	if !slices.Contains(names, d.store) {
 		return newOpenError(ErrUnpaired, "%s holds no directory %s, which its file STORE names as the current store. Bring the "+
-			"directory back, or restore the member from a backup.", d.path, d.store)
+			"directory back.", d.path, d.store)
 	}
 	if d.options.ReadOnly {
 		return nil
@@ -256,7 +254,8 @@ func (d *Dir) warnOfForeign(names []string) {
 		d.warn("%s has etcd's data from before the import. Remove it when you no longer need it.", kept)
 	}
 	for _, name := range names {
-		if !slices.Contains(own, name) && !isMarker(name) && !isStoreName(name) && !isTemporary(name) {
+		known := slices.Contains(own, name) || isMarker(name) || isStoreName(name) || isTemporary(name)
+		if !known && !d.leadsToLog(name) {
 			d.foreign = append(d.foreign, name)
 			d.warn("The data directory %s holds %s, which is not Holdfast's; it is left alone.", d.path, name)
 		}
@@ -275,9 +274,10 @@ func (d *Dir) checkModes() error {
 	if info.Mode().Perm()&0o077 == 0 {
 		return nil
 	}
-	sentence := fmt.Sprintf("The data directory %s is open to other users (its mode is %04o): run \"chmod 700 %s\".", d.root, info.Mode().Perm(), d.root)
+	sentence := fmt.Sprintf("The data directory %s is open to other users (its mode is %04o).", d.root, info.Mode().Perm())
 	if d.options.StrictPermissions {
-		return newOpenError(ErrPermissions, "%s With --strict-permissions the member does not start until you do.", sentence)
+		return newOpenError(ErrPermissions,
+			"%s --strict-permissions needs a directory that belongs to the member's user and has the mode 0700.", sentence)
 	}
 	d.warn("%s", sentence)
 	return nil

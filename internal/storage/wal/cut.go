@@ -66,8 +66,7 @@ func (v *inspector) loss() (Loss, error) {
 	case v.report.Damage == nil:
 		return Loss{}, fmt.Errorf("%w: the log in %s is intact", ErrNothingToCut, v.log.dir)
 	case len(v.log.mu.segments) == 0 || v.stop == 0 && v.report.EndOffset == 0:
-		return Loss{}, fmt.Errorf("%w: no part of the log in %s before the damage is intact; add the member again with an "+
-			"empty data directory, or restore a backup", ErrNothingToCut, v.log.dir)
+		return Loss{}, fmt.Errorf("%w: no part of the log in %s before the damage is intact", ErrNothingToCut, v.log.dir)
 	}
 	c := Loss{Damage: *v.report.Damage, LastKept: v.report.Last, Entries: len(v.entries)}
 	if c.Entries > 0 {

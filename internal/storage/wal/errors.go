@@ -34,10 +34,7 @@ type Corruption struct {
 func (c *Corruption) Error() string {
 	return fmt.Sprintf("the log file %s is damaged at offset %d: %s. Nothing was changed. "+
 		"If a file of the log was moved, put it back. "+
-		"Otherwise, in a cluster, remove this member and add it again with an empty data directory; "+
-		"restore a single-member cluster from a backup. "+
-		"\"holdfast inspect wal\" shows what is left, "+
-		"and its --cut, as the last resort, drops everything from there on. "+
+		"\"holdfast inspect wal\" shows what is left. "+
 		"If the store has applied more than is left, \"holdfast snapshot export --without-log\" saves the store",
 		c.File, c.Offset, c.Reason)
 }

@@ -35,7 +35,7 @@ async function recentEvents() {
  * advice sets the commands in a text apart. They stand in quotes.
  * @param {string} text
  */
-export const advice = text => text.split(/"((?:holdfast|chmod|chown) [^"]+)"/).map((part, i) => i % 2 ? el('code', {}, shown(part)) : shown(part))
+export const advice = text => text.split(/"(holdfast [^"]+)"/).map((part, i) => i % 2 ? el('code', {}, shown(part)) : shown(part))
 
 /**
  * manualLink leads to the section of the manual about a finding. It opens a new tab, so that the advice stays in view.

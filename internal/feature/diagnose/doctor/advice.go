@@ -6,17 +6,66 @@ import (
 	"slices"
 	"strings"
 
+	"holdfast/internal/feature/diagnose/remedy"
 	"holdfast/internal/lib/shell"
 )
 
 // quotedCommand matches the commands in an advice, which are in quotes. They are printed ready to be typed: replaced
 // placeholders are quoted for the shell, and client commands get the flags with which the doctor has reached the
 // cluster.
-var quotedCommand = regexp.MustCompile(`"(holdfast|chmod|chown) [^"]+"`)
+var quotedCommand = regexp.MustCompile(`"holdfast [^"]+"`)
 
 // offlineCommands lists the commands of holdfast that do not talk to a cluster.
 var offlineCommands = []string{"import", "inspect", "doctor", "restore", "recover", "key new", "archive verify",
 	"snapshot export", "serve"}
+
+// readingCommands lists the commands in advice that change nothing.
+var readingCommands = []string{"status", "doctor", "events", "du", "top", "archive", "follow status", "secret status"}
+
+func isOneOf(commands []string, line string) bool {
+	return slices.ContainsFunc(commands, func(name string) bool { return strings.HasPrefix(line+" ", "holdfast "+name+" ") })
+}
+
+// onlyTheManual is the advice of a condition whose cause is not known, or whose cure depends on the cluster.
+const onlyTheManual = ""
+
+// remedyLine matches a line of an advice that stands for a remedy.
+var remedyLine = regexp.MustCompile(`^\{remedy:([a-z-]+)\}$`)
+
+// shape returns what the preconditions of remedies read.
+func (f *facts) shape() remedy.Shape {
+	s := remedy.Shape{Installed: f.installed}
+	if len(f.members) > 0 {
+		s.Alone, s.Quorum = remedy.Known(len(f.members) == 1), remedy.Known(f.hasQuorum())
+	}
+	if f.overview != nil {
+		s.PeerList = remedy.Known(f.overview.PeerList)
+	}
+	return s
+}
+
+// stepsOf turns the lines of an advice for the condition with an id into steps. next is their first command that may
+// be run without reading them: one that changes nothing, or a remedy whose precondition holds (Y6).
+func (r *findingList) stepsOf(id, advice string, fill func(string) string) (steps []Step, next string) {
+	for line := range strings.SplitSeq(advice, "\n") {
+		holds := remedy.Unknown
+		if name := remedyLine.FindStringSubmatch(line); name != nil {
+			line, holds = remedy.Named(name[1]).For(r.shape)
+		}
+		if line == "" {
+			continue
+		}
+		step := r.advise(line, fill)
+		if holds == remedy.Yes || isOneOf(readingCommands, step.Command) {
+			next = cmp.Or(next, step.Command)
+		}
+		steps = append(steps, step)
+	}
+	if steps == nil {
+		steps = []Step{{Text: "See " + remedy.InManual(Section(id)) + "."}}
+	}
+	return steps, next
+}
 
 // advise turns one line of advice into a Step. fill replaces the placeholders in a text. Commands in double quotes are made ready
 // to be pasted into a shell, and those that talk to the cluster get the connection flags. The first of them is the Step's
@@ -28,16 +77,17 @@ func (r *findingList) advise(advice string, fill func(string) string) Step {
 		span := quotedCommand.FindStringIndex(advice)
 		if span == nil {
 			b.WriteString(fill(advice))
-			return Step{shell.Text(b.String()), shell.Text(firstCommand)}
+			return Step{Text: shell.Text(b.String()), Command: shell.Text(firstCommand)}
 		}
 		b.WriteString(fill(advice[:span[0]]))
 		words := strings.Fields(advice[span[0]+1 : span[1]-1])
 		for i := range words {
 			words[i] = fill(words[i])
 		}
+		// A remedy leaves it to its caller whether the command names a member, and through which endpoint it goes.
+		words = slices.DeleteFunc(words, func(word string) bool { return word == "" || word == "--endpoints=" })
 		line := shell.Command(words...)
-		offline := slices.ContainsFunc(offlineCommands, func(name string) bool { return strings.HasPrefix(line+" ", "holdfast "+name+" ") })
-		if words[0] == "holdfast" && !offline && !slices.Contains(words, "--help") {
+		if !isOneOf(offlineCommands, line) && !slices.Contains(words, "--help") {
 			line = shell.ToCluster(r.connectionFlags, words[1:]...)
 		}
 		firstCommand = cmp.Or(firstCommand, line)

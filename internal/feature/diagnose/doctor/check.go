@@ -17,7 +17,7 @@ import (
 // checkAll derives the findings from the facts, which the endpoints have answered. It sends no requests. In this file,
 // r.add takes the id of a finding, and then pairs of a placeholder and its text.
 func checkAll(f *facts) *findingList {
-	r := &findingList{connectionFlags: f.connectionFlags, names: f.namesByEndpoint()}
+	r := &findingList{connectionFlags: f.connectionFlags, names: f.namesByEndpoint(), shape: f.shape()}
 	for _, m := range f.endpoints {
 		if m.diverged() {
 			r.add("diverged", "name", f.nameAt(m)) // that explains whatever else fails there
@@ -202,7 +202,7 @@ func (f *facts) checkLag(r *findingList, members []*endpointState) {
 			r.add("learner-behind", "endpoint", m.endpoint, "entries", fmt.Sprint(behind))
 		case m.status.IsLearner:
 			if up := f.uptime(m); up >= f.limits.LearnerMaxAge && up > 0 && len(members) > 1 {
-				r.add("learner-ready", "endpoint", m.endpoint, "period", formatDuration(up), "member", fmt.Sprintf("%x", m.id))
+				r.add("learner-ready", "endpoint", m.endpoint, "period", formatDuration(up))
 			}
 		case behind > f.limits.Lag:
 			r.add("member-lagging", "endpoint", m.endpoint, "entries", fmt.Sprint(behind))

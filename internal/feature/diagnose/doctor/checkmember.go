@@ -166,8 +166,7 @@ func (f *facts) checkMember(r *findingList, m *endpointState) {
 				r.add("fenced")
 				continue
 			}
-			f.addDamaged(r, "alarm-corrupt", a.MemberID,
-				"member", f.nameByID(a.MemberID), "endpoint", f.endpointOf(a.MemberID))
+			f.addDamaged(r, "alarm-corrupt", a.MemberID, "member", f.nameByID(a.MemberID))
 		}
 	}
 	if !leaderless && f.sourceLost() {
@@ -248,7 +247,7 @@ func (f *facts) checkMetrics(r *findingList, m *endpointState) {
 		}
 	}
 	observer := f.observes(m.id)
-	if !observer { // it counts each return of its link as a change
+	if !observer { // up to 0.7.0 it counts each return of its link as a change
 		f.checkLeaderChanges(r, m)
 	}
 	free, ok := m.metrics.get("holdfast_disk_free_bytes")
@@ -280,7 +279,7 @@ func (f *facts) checkMetrics(r *findingList, m *endpointState) {
 	history := m.status.DbSizeInUse - m.liveBytes()
 	room := free - setAside - reserve
 	if room > 0 && history > m.liveBytes() && float64(history) > f.limits.HistoryShare*(room+float64(history)) {
-		r.add("history-fills-disk", "endpoint", m.endpoint, "history", shell.Size(history), "free", shell.Size(int64(free)), "revision", fmt.Sprint(m.status.Header.Revision))
+		r.add("history-fills-disk", "endpoint", m.endpoint, "history", shell.Size(history), "free", shell.Size(int64(free)))
 	} else if current-compacted > float64(f.limits.Revisions) {
 		r.add("no-compaction", "endpoint", m.endpoint, "revisions", fmt.Sprintf("%.0f", current-compacted))
 	}
@@ -380,8 +379,11 @@ func (f *facts) checkLeaderChanges(r *findingList, m *endpointState) {
 // older releases, which have only the counter total.
 func (f *facts) events(m *endpointState, recent, total string) (count int, window time.Duration) {
 	window = time.Duration(m.metrics.value(recent+"_window_seconds")) * time.Second
-	if up := f.uptime(m); window == 0 || up > 0 && up < window {
+	if window == 0 {
 		return int(m.metrics.value(total)), 0
+	}
+	if up := f.uptime(m); up > 0 && up < window {
+		window = 0
 	}
 	return int(m.metrics.value(recent)), window
 }

@@ -120,7 +120,7 @@ func TestLearnerThatIsReady(t *testing.T) {
 	t.Parallel()
 	a := single(t)
 	b := prepare(t, "two")
-	added, err := connect(t, a.client).MemberAddAsLearner(within(t), []string{b.peer})
+	_, err := connect(t, a.client).MemberAddAsLearner(within(t), []string{b.peer})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -133,7 +133,7 @@ func TestLearnerThatIsReady(t *testing.T) {
 		for i, f := range found {
 			if before, _, ok := strings.Cut(f.Sentence, "has run for "); ok {
 				found[i].Sentence = before + "has run for long, and still has no vote."
-				if want := fmt.Sprintf("Promote it: \"holdfast member promote %x\".", added.Member.ID); !strings.HasPrefix(f.Advice, want) {
+				if want := "See operations/cluster.md#with-etcds-flags"; !strings.HasPrefix(f.Advice, want) {
 					t.Errorf("the advice is %q, not %q", f.Advice, want)
 				}
 			}

@@ -260,7 +260,8 @@ func TestAdviceFitsTheCause(t *testing.T) {
 	if !strings.Contains(steps, "delete keys") {
 		t.Errorf("no step helps if live keys fill the disk: %s", steps)
 	}
-	if v := summary(1, "holdfast_live_bytes 1e9", noSpace).Verdict; v.Next != "holdfast compaction 77" || !strings.Contains(fmt.Sprint(v.Steps), "--auto-compaction-retention") {
+	if v := summary(1, "holdfast_live_bytes 1e9", noSpace).Verdict; v.Next != "holdfast events --incidents" ||
+		v.Steps[1].Command != "holdfast compaction 77" || !strings.Contains(fmt.Sprint(v.Steps), "--auto-compaction-retention") {
 		t.Errorf("for a disk full of history: %+v", v)
 	}
 	if v := summary(1, "holdfast_live_bytes 4e9", noSpace).Verdict; v.Next != "" || !strings.Contains(fmt.Sprint(v.Steps), "--quota-backend-bytes") {

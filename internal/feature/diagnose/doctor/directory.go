@@ -43,6 +43,11 @@ type directoryCheck struct {
 	path string
 }
 
+// add adds a finding. A directory that cannot be opened does not tell the name of its member, which remedies need.
+func (d *directoryCheck) add(id string, pairs ...string) {
+	d.findingList.add(id, append(pairs, "member", "MEMBER")...)
+}
+
 // Directory examines the data directory of a stopped member, and reads every block of its log and
 // its store. It returns only the error of ctx, because unreadable files are findings.
 func Directory(ctx context.Context, path string, o DirectoryOptions) ([]Finding, error) {
@@ -106,6 +111,8 @@ func (d *directoryCheck) run() {
 	switch {
 	case errors.Is(err, wal.ErrNewerFormat):
 		d.add("newer-format", "path", d.path, "cause", err.Error())
+	case errors.Is(err, os.ErrPermission):
+		d.addError(err)
 	case err != nil:
 		d.add("log-damaged", "path", d.path, "damage", err.Error())
 	case r.Damage != nil:
@@ -176,7 +183,7 @@ func (d *directoryCheck) checkOwners(path string, user uint32, depth int) (found
 			continue
 		}
 		if owner, err := d.Owner(inside); err == nil && owner != user {
-			d.add("wrong-owner", "path", inside, "owner", fmt.Sprint(owner), "user", fmt.Sprint(user), "directory", d.path)
+			d.add("wrong-owner", "path", inside, "owner", fmt.Sprint(owner), "user", fmt.Sprint(user))
 			return true
 		}
 		if info, err := d.FS.Stat(inside); err == nil && info.IsDir() && d.checkOwners(inside, user, depth+1) {
@@ -282,11 +289,14 @@ func (d *directoryCheck) checkStore(dir *datadir.Dir, r wal.Report, logIntact bo
 }
 
 func (d *directoryCheck) addStoreError(err error) {
-	if errors.Is(err, store.ErrNewer) {
+	switch {
+	case errors.Is(err, store.ErrNewer):
 		d.add("newer-format", "path", d.path, "cause", err.Error())
-		return
+	case errors.Is(err, os.ErrPermission):
+		d.addError(err)
+	default:
+		d.add("table-damaged", "damage", err.Error())
 	}
-	d.add("table-damaged", "damage", err.Error())
 }
 
 // checkContent reports inconsistent keys and leases, and oversized values, of an open store.

@@ -228,7 +228,7 @@ func TestDirectories(t *testing.T) {
 		dir := copied(t, whole)
 		remove(t, dir, "STORE")
 		only(t, diagnose(t, dir), "directory-incomplete", dir+" is not complete: "+dir+" holds no file STORE, so it is unknown which of its stores is current. "+
-			"Bring the file back, or restore the member from a backup.")
+			"Bring the file back.")
 	})
 	t.Run("disowned", func(t *testing.T) {
 		dir := copied(t, whole)

@@ -15,6 +15,7 @@
 //	    table, and then that of the endpoints.
 //	Y5  "holdfast status", "holdfast doctor" and the console all show a Summary, and one function
 //	    derives it (summary.go, verdict.go). They differ only in the facts that they can collect.
+//	Y6  The next command of a verdict changes nothing, or is a remedy whose precondition holds.
 //
 // The doctor works in two steps. First it collects facts from all members concurrently, including
 // those that the given ones list (observe.go, connection.go, report.go, directory.go). Then it derives the findings

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"holdfast/internal/feature/diagnose/remedy"
 	"holdfast/internal/lib/invariant"
 	"holdfast/internal/lib/shell"
 )
@@ -32,7 +33,7 @@ func (s Severity) String() string {
 func (s Severity) MarshalText() ([]byte, error) { return []byte(s.String()), nil }
 
 // Condition is a possible problem. Names in braces in Sentence and Advice are placeholders for details.
-// An Advice of several lines is a sequence of steps.
+// An Advice of several lines is a sequence of steps. A line such as {remedy:restore} stands for that remedy.
 type Condition Finding
 
 // Finding is a condition that was found.
@@ -61,8 +62,10 @@ const reportedReason = "reported reason"
 type findingList struct {
 	findings        []Finding
 	steps           map[Finding][]Step // the advice of each finding
-	connectionFlags []string           // the flags to reach the cluster
-	names           map[string]string  // the member's name for each endpoint, where it is known
+	next            map[Finding]string // its command for Verdict.Next
+	shape           remedy.Shape
+	connectionFlags []string          // the flags to reach the cluster
+	names           map[string]string // the member's name for each endpoint, where it is known
 }
 
 // add adds a finding for a condition of the table. pairs has the names of the placeholders, each
@@ -86,13 +89,11 @@ func (r *findingList) addAdvised(id, advice string, pairs ...string) {
 			return name
 		})
 	}
-	var steps []Step
+	steps, next := r.stepsOf(id, cmp.Or(advice, c.Advice), fill)
 	var lines []string
-	templates := strings.Split(cmp.Or(advice, c.Advice), "\n")
-	for i, template := range templates {
-		steps = append(steps, r.advise(template, fill))
-		lines = append(lines, steps[i].Text)
-		if len(templates) > 1 {
+	for i, step := range steps {
+		lines = append(lines, step.Text)
+		if len(steps) > 1 {
 			lines[i] = fmt.Sprintf("%d. %s", i+1, lines[i])
 		}
 	}
@@ -110,10 +111,10 @@ func (r *findingList) addAdvised(id, advice string, pairs ...string) {
 	}
 	f := Finding{c.ID, c.Severity, shell.Text(sentence), strings.Join(lines, "\n")}
 	if r.steps == nil {
-		r.steps = map[Finding][]Step{}
+		r.steps, r.next = map[Finding][]Step{}, map[Finding]string{}
 	}
 	if r.steps[f] == nil {
-		r.findings, r.steps[f] = append(r.findings, f), steps
+		r.findings, r.steps[f], r.next[f] = append(r.findings, f), steps, next
 	}
 }
 

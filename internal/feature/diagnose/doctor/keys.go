@@ -18,7 +18,7 @@ var keyConditions = []Condition{
 	{"key-failing", Warning, "Member {name} cannot use its master keys, and may not start again: {cause}.",
 		"Repair the key file or the KMS plugin before you restart the member. Keep the old keys until then."},
 	{"key-missing", Warning, "Member {name} has no --encryption-key, but other members have one.",
-		"Restart it with the same --encryption-key as the others. Upgrade it first if its release is before 0.3.0."},
+		onlyTheManual},
 	{"only-recovery-key", Warning, "Member {name} runs with the private half of a recovery key, and has no master key.",
 		"Make one with \"holdfast key new FILE\", and add that file to --encryption-key. " +
 			"When it opens all encrypted data, take the recovery key out."},
@@ -29,14 +29,11 @@ var keyConditions = []Condition{
 			"Otherwise put the timeline's folder \"keys\" back " +
 			"from a copy or from the bucket's old versions. Without it, no key opens the timeline."},
 	{"directory-not-encrypted", Warning, "The data directory of member {name} is not encrypted, because it was made without a key.",
-		"Replace the member by one on a fresh volume, and wait until \"holdfast status\" shows it as a voter before you replace the next. " +
-			"With --peers, stop it and start it on the empty volume. Otherwise follow \"holdfast member replace --help\". Then destroy the old volume."},
+		onlyTheManual},
 	{"plain-copy", Warning, "Member {name} keeps unencrypted data in {path}.",
-		"Delete that folder when you no longer need it. Its blocks stay on the disk, so only a fresh volume is sure to hold none of it."},
+		onlyTheManual},
 	{"plain-archive-line", Warning, "The archive has unencrypted data in {line}.",
-		"When \"holdfast archive verify PLACE --encryption-key=FILE --allow-unencrypted\" accepts the encrypted " +
-			"timeline, and you no longer need the older history, " +
-			"delete that folder. In a bucket with versioning, delete its old versions too."},
+		onlyTheManual},
 	{"archive-old-key", Warning, "The archive's timeline {line}, which this cluster does not write, " +
 		"also opens with {keys}, which no member has.",
 		"If no other cluster writes that timeline, " +
@@ -49,10 +46,6 @@ var keyConditions = []Condition{
 	{"key-readable", Warning, "Every user on the machine of member {name} may read the key file {path}.",
 		"Let only the member's user read it. If others may have read it, rotate the key."},
 }
-
-// plainLogAdvice is the advice for a plain copy in --wal-dir, which several members may share.
-const plainLogAdvice = "A folder in --wal-dir is the log of another data directory. Delete it only if that directory is gone. " +
-	"Its blocks stay on the disk, so only a fresh volume is sure to hold none of it."
 
 // memberKeys is a member's name and what it says about its keys. keys is nil if it has sent no report.
 type memberKeys struct {
@@ -145,11 +138,7 @@ func (f *facts) checkKeys(r *findingList) {
 		}
 		if len(k.Directory) > 0 {
 			for _, path := range k.PlainCopies {
-				advice := ""
-				if datadir.IsLogFolder(path) {
-					advice = plainLogAdvice
-				}
-				r.addAdvised("plain-copy", advice, "name", m.name, "path", path)
+				r.add("plain-copy", "name", m.name, "path", path)
 			}
 			if k.FileOnDataVolume != "" {
 				r.add("key-on-data-volume", "name", m.name, "path", k.FileOnDataVolume)

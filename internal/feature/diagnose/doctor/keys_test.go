@@ -75,11 +75,11 @@ func TestKeyAdvice(t *testing.T) {
 			"Keep the older keys: archive new needs an earlier key of the KMS plugin", "nothing is archived"},
 		"a recovery key alone": {[]*keys{{Current: ids("recovery-a")}}, []*line{current}, `"holdfast key new FILE"`, "nothing is archived"},
 		"no recovery key":      {[]*keys{{Current: ids("key-a")}}, nil, `"holdfast key new --recovery FILE"`, "different"},
-		"a plain line":         {[]*keys{{Current: ids("key-a")}}, []*line{current, {Folder: "old"}}, `--allow-unencrypted" accepts`, "lost key objects"},
+		"a plain line":         {[]*keys{{Current: ids("key-a")}}, []*line{current, {Folder: "old"}}, "in old. See operations/encryption.md", "lost key objects"},
 		"a forgotten --recovery-key": {[]*keys{{Current: ids("key-a"), Directory: ids("key-a recovery-a")}}, []*line{current},
 			"has no recovery key", "different"},
 		"a log in --wal-dir": {[]*keys{{Current: ids("key-a"), Directory: ids("key-a"), PlainCopies: ids("/wal/holdfast-1f")}}, nil,
-			"only if that directory is gone", "Delete that folder"},
+			"holdfast-1f. See operations/encryption.md", "Delete that folder"},
 		"a rotation on each machine": {[]*keys{{Current: ids("key-b"), Older: ids("key-a")}, {Current: ids("key-c"), Older: ids("key-a")}}, nil,
 			"removed/ still need them. The members have different newest keys", "Keep the older keys"},
 	} {

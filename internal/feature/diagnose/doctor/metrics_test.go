@@ -186,6 +186,7 @@ func TestEventsAreJudgedByWindow(t *testing.T) {
 		{month, fmt.Sprintf(elections, 9, 5), "5 times within 2.0 hours"},
 		{month, fmt.Sprintf(elections, 5000, 4), ""},
 		{10 * time.Minute, fmt.Sprintf(elections, 5, 5), "5 times within 10 minutes"},
+		{10 * time.Minute, fmt.Sprintf(elections, 7, 0), ""},
 		{month, "etcd_server_leader_changes_seen_total 9", ""},
 		{month, "etcd_server_leader_changes_seen_total 5000", "5000 times within 30 days"},
 		{month, fmt.Sprintf(gaps, 3, 0), ""},

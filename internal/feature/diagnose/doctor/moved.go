@@ -13,16 +13,14 @@ const interimSuffix = "#moving"
 
 // The advice for members with new addresses, with and without a quorum.
 const (
-	adviceUpdateURL = "Record the new address: " +
-		"\"holdfast member update {member} --peer-urls={new} --endpoints={other}\". " +
-		"With --peers, also put it into the list of every member."
+	adviceUpdateURL    = "{remedy:record-address}"
 	adviceNewAddresses = "Put the new addresses of all members into --peers or --initial-cluster, on every member. " +
 		"Keep the data directories.\n" +
 		"Restart every member with --new-addresses. That needs no quorum, and loses no write.\n" +
 		"Check again, and remove the flag when the cluster is healthy: \"holdfast status\"."
 	adviceAddressTaken = "Keep {name} running. If member {holder} has its data, start it at its own new address " +
 		"with --new-addresses. Then check again: \"holdfast status\".\n" +
-		"If its data is lost, remove it: \"holdfast member remove {holder} --endpoints={other}\"."
+		"{remedy:remove}"
 	// Only a member itself knows that it has moved, so it must be asked.
 	adviceAskNewAddress = "If a machine has a new address, give it to its member and to --endpoints. "
 )
@@ -95,7 +93,7 @@ func (f *facts) addMoved(r *findingList, finding string, m *endpointState, membe
 		r.addAdvised(finding, adviceNewAddresses, pairs...)
 	case holder >= 0: // by its id, because names that follow from addresses are the same for both
 		holderID := fmt.Sprintf("%x", f.members[holder].ID)
-		r.add("address-taken", append(pairs, "holder", holderID, "other", members[serving].endpoint)...)
+		r.add("address-taken", append(pairs, "holder", holderID, "id", holderID, "other", members[serving].endpoint)...)
 	default:
 		r.addAdvised(finding, adviceUpdateURL, append(pairs, "other", members[serving].endpoint)...)
 	}

@@ -5,13 +5,10 @@ import (
 	"net"
 )
 
-// AdviceStartServer is for a user who has named no cluster, and has no server on this machine. A new server must not
-// take the port of a stopped member, because that member's clients would find an empty store.
-const AdviceStartServer = "Start a server with \"holdfast serve\". " +
-	"If this machine already has a member, start that member instead."
-
-const adviceNoLocalServer = AdviceStartServer + "\n" +
-	"To reach a cluster at other addresses, list its members in --endpoints.\n" +
+// adviceNoLocalServer is for a user who has named no cluster, and finds no server on this machine.
+const adviceNoLocalServer = "{remedy:start-server}\n" +
+	"If this machine has a member, start that one with its usual settings. If it runs, its log says what it waits for. " +
+	"To reach a cluster at other addresses, list its members in --endpoints. Then check again: \"holdfast status\".\n" +
 	"If a member does not start, read its log and check its files: \"holdfast doctor --data-dir=DIRECTORY\"."
 
 // adviceWithoutAnswers returns the advice for the finding that no endpoint answers.

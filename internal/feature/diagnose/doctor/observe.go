@@ -19,6 +19,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"holdfast/internal/feature/diagnose/remedy"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/parallel"
 	"holdfast/internal/lib/tlsconf"
@@ -31,6 +32,7 @@ type Options struct {
 	Limits          Limits              // the zero value means DefaultLimits
 	ConnectionFlags []string            // the flags to reach the cluster, for the commands in the advice
 	DefaultEndpoint bool                // the user has named no cluster, so Spec has the default endpoint
+	Installed       remedy.Fact         // whether this machine has a member
 	// Quick limits the examination to what the members report. It reads no keys, compares no hashes, and asks other
 	// members than the given ones only if the reports leave their state open.
 	Quick bool
@@ -113,6 +115,7 @@ type facts struct {
 	limits          Limits
 	connectionFlags []string
 	defaultEndpoint bool
+	installed       remedy.Fact
 	forConsole      bool // the console replaces endpoints with names by itself
 	now             time.Time
 	endpoints       []*endpointState
@@ -193,7 +196,7 @@ func observeMembers(ctx context.Context, o *Options) (*facts, error) {
 	}
 	config.Logger = zap.NewNop() // problems are reported as findings
 	f := &facts{limits: o.Limits, connectionFlags: o.ConnectionFlags, defaultEndpoint: o.DefaultEndpoint,
-		now: time.Now()}
+		installed: o.Installed, now: time.Now()}
 	for _, endpoint := range o.Spec.Endpoints {
 		f.endpoints = append(f.endpoints, &endpointState{address: address{endpoint: endpoint}})
 	}

@@ -16,7 +16,7 @@ var peerListConditions = []Condition{
 	{"peers-differ", Warning, "The members have different peer lists: {lists}.",
 		"Give every member the same --peers or --peers-file. The leader's list applies, so the next election may change who is admitted or removed."},
 	{"member-unlisted", Warning, "The member {name} at {urls} is not in the peer list.",
-		"To remove it, stop it: the leader removes it after --peers-remove-after. Otherwise list it with exactly that URL."},
+		onlyTheManual},
 	{"peer-not-joined", Warning, "{url} is in the peer list, but is not a member.",
 		"Start the member there, or take it out of the list. If it runs, its log and its /readyz say what it waits for."},
 	{"removed-files", Warning, "{path} has the files of a member that the cluster has removed.",

@@ -19,15 +19,14 @@ const (
 		"If a member does not start, read its log and check its files: \"holdfast doctor --data-dir=DIRECTORY\". " +
 		"One that waits to rejoin after a recovery still has its old data, in place or in removed/. " +
 		"Only if all recovered members are gone for good, put that back and remove its file REPLACED.\n" +
-		"Only if no member's data survives, restore the archive or the last backup: \"holdfast restore SOURCE --data-dir=new.holdfast\"."
+		"{remedy:restore}"
 
 	// A survivor cannot tell dead members from a partition, so the steps that rule out a partition come first.
 	adviceBringBack = "Bring {missing} back: start stopped members with their data directories, and check the network. " +
 		"They may still be serving behind a partition. " + adviceAskNewAddress +
 		"Then check again: \"holdfast status\".\n"
 	adviceNoSoundSurvivor = adviceBringBack +
-		"Every member that answers is in quarantine, and cannot start a new cluster. Only if no other member's data survives, " +
-		"stop all members and restore the archive or the last backup: \"holdfast restore SOURCE --data-dir=new.holdfast\"."
+		"Every member that answers is in quarantine, and cannot start a new cluster.\n{remedy:restore}"
 	adviceCompareSurvivors = "Only if they are lost for good, compare the raft index of all survivors " +
 		"while they run. {highest}\n"
 	adviceNoQuorum = adviceBringBack + adviceCompareSurvivors +
@@ -46,10 +45,9 @@ const (
 
 	adviceMemberDown = "Start {name} again with its data directory. If it runs, check its log and the network. " +
 		adviceAskNewAddress + "Then check again: \"holdfast status\".\n"
-	adviceReplace  = "If its data is lost, replace it: \"holdfast member replace {member} --name=NAME --peer-urls=URL\"."
-	adviceRejoin   = "If its data is lost, start it with the same --peers and an empty data directory. It joins by itself."
-	adviceRemove   = "If it is not coming back, remove it: \"holdfast member remove {id}\"."
-	adviceUnlisted = "{name} is no longer in the peer list, so the leader removes it after --peers-remove-after. Stop no other member until then.\n" +
+	adviceLostDisk  = "{remedy:rejoin}\n{remedy:replace}"
+	adviceLostFiles = adviceLostDisk + "\n{remedy:restore}"
+	adviceUnlisted  = "{name} is no longer in the peer list, so the leader removes it after --peers-remove-after. Stop no other member until then.\n" +
 		"If it was taken out by mistake, list it again and start it. " +
 		"If it only has a new address, add that to --endpoints, and check again."
 
@@ -64,13 +62,10 @@ const (
 		"stop the members of the other side, move their data away, and restore all of them from the same snapshot. " +
 		"With --peers, start them empty instead. Otherwise take the next step.\n"
 
-	adviceRepair = "Run \"holdfast member repair --endpoints={endpoint}\"; the member fetches its data again from the others and clears the alarm."
-	// A member in quarantine cannot check a password.
-	adviceRepairThrough = "Run \"holdfast member repair {name} --endpoints={other}\"; the member fetches its data again from the others and clears the alarm."
-	adviceAskAnother    = "It cannot check a password in that state. Ask another member for the repair: \"holdfast member repair NAME --endpoints=OTHER\"."
-	adviceAlone         = "There is no other member to fetch the data from. Stop the member, and restore the archive or the last backup: " +
-		"\"holdfast restore SOURCE --data-dir=new.holdfast\"."
-	adviceFenced = "Point clients at the cluster that has taken over. Do not disarm the alarm, or both clusters accept writes.\n" +
+	adviceRepair     = "{remedy:repair}"
+	adviceAskAnother = "It cannot check a password in that state, so ask another member.\n" + adviceRepair
+	adviceAlone      = "There is no other member to fetch the data from.\n{remedy:restore}"
+	adviceFenced     = "Point clients at the cluster that has taken over. Do not disarm the alarm, or both clusters accept writes.\n" +
 		"To see which one has taken over, and whether failback is possible, ask the Holdfast cluster: \"holdfast follow status --endpoints=HOLDFAST\"."
 	adviceSourceSilent = "Start the source again, or correct the network or the --follow flags. \"holdfast follow status\" shows the error.\n" +
 		"Only if the source is lost for good, make sure that all its members stay stopped, and take over: \"holdfast follow cutover --source-is-lost\"."
@@ -81,16 +76,15 @@ const (
 	adviceQuota       = "The keys and values take {live}, and the quota is {quota}. " +
 		"Delete keys until they take less than {target}, " +
 		"or raise --quota-backend-bytes above {needed} on every member." + adviceAlarmClears
-	adviceDisarm = "No member has this ID, so freeing space does not clear the alarm. " +
-		"Unless somebody has raised it to stop writes, clear it: \"holdfast alarm disarm\"."
+	adviceDisarm       = "No member has this ID, so freeing space does not clear the alarm.\n{remedy:disarm}"
 	adviceHasSpace     = "The member has space now, so the alarm clears itself within a minute."
 	adviceLargeRequest = "A request did not fit into the quota of {quota}. The alarm clears itself within a minute. " +
 		"If it returns, delete keys or raise --quota-backend-bytes on every member."
 	adviceHistory = "The keys and values take {live}; the rest of the store is history. " +
-		"Discard it up to the current revision: \"holdfast compaction {revision}\"." + adviceAlarmClears +
-		" If it stays, delete keys and compact again, or enlarge the disk."
-	adviceRetention = "\nTo prevent this, set --auto-compaction-retention=1h on every member. " +
-		"For Kubernetes, leave it at 0 and shorten kube-apiserver's --etcd-compaction-interval."
+		"Enlarge the disk, or look for a mistaken deletion first: \"holdfast events --incidents\".\n" +
+		"{remedy:discard-history}\n" +
+		"The alarm then clears itself within a minute. If it stays, delete keys and compact again, or enlarge the disk."
+	adviceRetention = "\n{remedy:limit-history}"
 
 	adviceAskAsRoot = "Ask as a user with the role root: \"holdfast status --user=root\"."
 
@@ -278,14 +272,12 @@ func (f *facts) addSilent(r *findingList, m *endpointState) {
 		r.add("member-silent", pairs...)
 		return
 	}
-	advice := adviceMemberDown + adviceReplace
+	advice := adviceMemberDown + adviceLostDisk
 	switch {
 	case f.unlisted(member):
 		advice = adviceUnlisted
-	case f.overview.GetPeerList():
-		advice = adviceMemberDown + adviceRejoin
-	case member.IsLearner:
-		advice = adviceMemberDown + adviceRemove
+	case member.IsLearner && !f.overview.GetPeerList():
+		advice, pairs = adviceMemberDown+"{remedy:remove}", append(pairs, "other", "")
 	}
 	r.addAdvised("member-silent", advice, append(pairs, "name", nameOf(member), "member", f.argumentFor(member), "id", fmt.Sprintf("%x", member.ID))...)
 }
@@ -333,16 +325,16 @@ func (f *facts) addDamaged(r *findingList, finding string, id uint64, pairs ...s
 	if reporter := f.stateOf(f.overview.GetHeader().GetMemberId()); slices.Contains(others, reporter) {
 		others = []*endpointState{reporter}
 	}
-	advice := ""
+	advice, name, other := "", "", f.endpointOf(id)
 	switch member := f.member(id); {
 	case len(f.members) == 1:
 		advice = adviceAlone
 	case id == 0:
-		advice = adviceAskAnother
+		advice, name, other = adviceAskAnother, "NAME", "OTHER"
 	case f.overview.GetAuthEnabled() && member != nil && len(others) > 0:
-		advice, pairs = adviceRepairThrough, append(pairs, "name", f.argumentFor(member), "other", others[0].endpoint)
+		name, other = f.argumentFor(member), others[0].endpoint
 	}
-	r.addAdvised(finding, advice, pairs...)
+	r.addAdvised(finding, advice, append(pairs, "name", name, "other", other)...)
 }
 
 func (m *endpointState) quarantined() bool {

@@ -53,9 +53,10 @@ var sections = []struct {
 	{"operations/cluster.md#machines-get-new-addresses", []string{
 		"member-moved", "address-taken", "peer-url-outdated"}},
 	{"operations/cluster.md#grow-and-shrink", []string{
-		"even-voters", "learner-behind", "learner-ready", "removed-files"}},
+		"even-voters", "member-unlisted", "removed-files"}},
+	{"operations/cluster.md#with-etcds-flags", []string{"learner-behind", "learner-ready"}},
 	{"operations/cluster.md#the-list", []string{
-		"peers-unreadable", "peers-differ", "member-unlisted", "peer-not-joined"}},
+		"peers-unreadable", "peers-differ", "peer-not-joined"}},
 	{"operations/sites.md#observers", []string{
 		"observer-silent", "observer-cut-off", "observer-stalled", "observer-behind", "observer-link-cut",
 		"observer-disk-space"}},

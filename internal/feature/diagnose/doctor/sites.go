@@ -85,8 +85,7 @@ var siteConditions = []Condition{
 		"Free up space there or enlarge the disk. The member then joins by itself. If its data directory has the " +
 			"folder removed/, move that to another disk. Do not delete it while only one member has the data."},
 	{"observer-silent", Warning, "The observer {name} does not answer: {cause}." + votersUnaffected,
-		"Start it, or check its log and the network. If it is not coming back, take it out of the peer list, " +
-			"or without a list remove it: \"holdfast member remove {id}\"."},
+		"Start it, or check its log and the network.\n{remedy:remove}"},
 	{"observer-cut-off", Warning, "The observer {name} has no leader, and its data is {lag} old." + votersUnaffected,
 		"Check the network between it and the voters, in both directions, at the ports of their peer URLs. " +
 			"Until then it answers only serializable reads."},
@@ -153,7 +152,7 @@ func (f *facts) addSilentObserver(r *findingList, member *pb.Member, cause strin
 		return false
 	}
 	r.add("observer-silent", "name", nameOf(member), "cause", cause, "id", fmt.Sprintf("%x", member.ID),
-		reportedReason, f.whyNoStatus(member))
+		"other", "", reportedReason, f.whyNoStatus(member))
 	return true
 }
 

@@ -41,7 +41,7 @@ func TestTable(t *testing.T) {
 			t.Errorf("%s: severity %d", c.ID, c.Severity)
 		}
 		for _, text := range []string{c.Sentence, c.Advice} {
-			if !strings.HasSuffix(text, ".") && !strings.HasSuffix(text, "}") {
+			if text != onlyTheManual && !strings.HasSuffix(text, ".") && !strings.HasSuffix(text, "}") {
 				t.Errorf("%s: this does not end as a sentence does: %s", c.ID, text)
 			}
 		}
@@ -138,7 +138,7 @@ func TestCommandsInAdvice(t *testing.T) {
 	t.Parallel()
 	r := &findingList{connectionFlags: []string{"--endpoints=https://a:2379,https://b:2379", "--cacert=my ca.crt"}}
 	r.add("root-without-password")
-	r.add("quarantined", "endpoint", "https://b:2379")
+	r.add("quarantined", "endpoint", "https://b:2379", "name", "", "other", "https://b:2379")
 	r.add("etcd-directory", "path", "/the data")
 	for i, want := range []string{
 		`"holdfast user passwd root --endpoints=https://a:2379,https://b:2379 --cacert='my ca.crt'"`,

@@ -1,7 +1,6 @@
 package doctor
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -119,9 +118,7 @@ func (f *facts) judge(r *findingList) Verdict {
 	if other := r.find("no-leader"); leaderless && len(f.responding()) == 0 && other != nil && *other != first {
 		v.Sentence = other.Sentence + " " + v.Sentence
 	}
-	for _, step := range v.Steps {
-		v.Next = cmp.Or(v.Next, step.Command)
-	}
+	v.Next = r.next[first]
 	return v
 }
 
