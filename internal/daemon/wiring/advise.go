@@ -29,15 +29,18 @@ func (m *Core) withAdvice(err error) error {
 	case isOneOf(syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM):
 		return fmt.Errorf("%w; nothing is lost: raise that system limit, and start the member again", err)
 	}
-	if _, saysIt := errors.AsType[*wal.Corruption](err); !saysIt {
-		err = fmt.Errorf(`%w; if only the log is lost, "holdfast snapshot export --without-log" saves what the store has`, err)
+	_, logIsDamaged := errors.AsType[*wal.Corruption](err) // that error names the export itself
+	_, storeIsDamaged := errors.AsType[*store.Corruption](err)
+	if !logIsDamaged && !storeIsDamaged {
+		err = fmt.Errorf(`%w; if only the log is lost, "holdfast snapshot export --without-log" saves the store`, err)
 	}
 	return m.withRemedies(err)
 }
 
 // adviseOnDirectory adds the remedies to an error of package datadir, if it says that files are lost or damaged.
 func (m *Core) adviseOnDirectory(err error) error {
-	if errors.Is(err, datadir.ErrUnpaired) || errors.Is(err, datadir.ErrNoFormat) || errors.Is(err, datadir.ErrCorrupt) {
+	lost := errors.Is(err, datadir.ErrUnpaired) && !errors.Is(err, datadir.ErrAmbiguous)
+	if lost || errors.Is(err, datadir.ErrNoFormat) || errors.Is(err, datadir.ErrCorrupt) {
 		return m.withRemedies(err)
 	}
 	return err
@@ -53,6 +56,9 @@ func (m *Core) withRemedies(err error) error {
 	advice := "."
 	if strings.HasSuffix(err.Error(), ".") {
 		advice = ""
+	}
+	if shape.Alone != remedy.Yes {
+		advice += " " + remedy.AskOthers
 	}
 	for _, r := range []*remedy.Remedy{remedy.Rejoin, remedy.Replace, remedy.Restore} {
 		if text := r.Text(shape, "{member}", "MEMBER"); text != "" {

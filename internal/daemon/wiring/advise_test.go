@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"holdfast/internal/config"
+	"holdfast/internal/storage/datadir"
 	"holdfast/internal/storage/store"
 	"holdfast/internal/storage/wal"
 	"os"
@@ -44,6 +45,18 @@ func TestAdviseAboutNewerFiles(t *testing.T) {
 	for _, cause := range []error{store.ErrNewer, wal.ErrNewerFormat} {
 		text := withAdvice(fmt.Errorf("open: %w", cause)).Error()
 		if strings.Contains(text, "replace") || strings.Contains(text, "backup") || !strings.Contains(text, "nothing is damaged") {
+			t.Errorf("the advice is: %s", text)
+		}
+	}
+}
+
+// Only lost files get remedies. The other members may have no quorum, so the advice also leads to their status.
+func TestAdviseOnDirectory(t *testing.T) {
+	for cause, lost := range map[error]bool{
+		datadir.ErrUnpaired: true, &datadir.Corruption{}: true, datadir.ErrAmbiguous: false, datadir.ErrLocked: false,
+	} {
+		text := (&Core{config: &config.Config{}}).adviseOnDirectory(cause).Error()
+		if strings.Contains(text, "holdfast restore") != lost || strings.Contains(text, "holdfast status") != lost {
 			t.Errorf("the advice is: %s", text)
 		}
 	}

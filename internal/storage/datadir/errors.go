@@ -15,6 +15,8 @@ var (
 	ErrEtcd = errors.New("data directory belongs to etcd")
 	// ErrUnpaired means that the log, the store or KEYS is missing, or belongs to another directory.
 	ErrUnpaired = errors.New("log and store of the data directory do not belong together")
+	// ErrAmbiguous is an ErrUnpaired after which no file is lost. The operator must say which files to use.
+	ErrAmbiguous = fmt.Errorf("%w, or several could", ErrUnpaired)
 	// ErrNoFormat means that there is a log or a store but no FORMAT file.
 	ErrNoFormat = errors.New("data directory has no FORMAT file")
 	// ErrCorrupt means that a file differs from what was written. The error is a *Corruption.

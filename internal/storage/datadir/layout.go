@@ -149,7 +149,7 @@ func (d *Dir) chooseLayout() error {
 			"With --import-etcd, the only member of a cluster converts its directory at the start.",
 			d.root, shell.Command("holdfast", "import", d.root, "--data-dir="+d.root+".holdfast"))
 	case c.Flat && c.Nested:
-		return newOpenError(ErrUnpaired, "%s holds the files of two members: one in the directory itself, and one in %s. Move one of them away.", d.root, member)
+		return newOpenError(ErrAmbiguous, "%s holds the files of two members: one in the directory itself, and one in %s. Move one of them away.", d.root, member)
 	}
 	d.path = c.locate(d.fs, d.root, d.options.Nested && !d.options.ReadOnly)
 	if !d.Nested() || c.memberIsDir {

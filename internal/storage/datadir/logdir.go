@@ -129,7 +129,7 @@ func (d *Dir) findLogFolder() error {
 			folder = wanted
 		case recorded != "" && hasLog(recorded) && hasLog(wanted):
 			// One may be outdated.
-			return newOpenError(ErrUnpaired, "The member in %s has two logs: %s, which it has used so far, and %s in --wal-dir. "+
+			return newOpenError(ErrAmbiguous, "The member in %s has two logs: %s, which it has used so far, and %s in --wal-dir. "+
 				"Move away the one that it must not use.", d.root, recorded, wanted)
 		case !hasLog(d.path) && (recorded == "" || !hasLog(recorded)) && hasLog(wanted): // the log was moved
 			folder = wanted

@@ -42,7 +42,7 @@ func (d *Dir) checkOwnLog() error {
 	if owner == "" {
 		return nil
 	}
-	return newOpenError(ErrUnpaired, "%s and %s are copies of one data directory, and the log in %s belongs to the second. To start the first beside it, "+
+	return newOpenError(ErrAmbiguous, "%s and %s are copies of one data directory, and the log in %s belongs to the second. To start the first beside it, "+
 		"copy that folder into another directory too, and give that as --wal-dir. If the data directory was moved, remove or rename %s.",
 		d.path, owner, d.logFolder, owner)
 }

@@ -49,7 +49,7 @@ func (d *Dir) finishSetAside() error {
 	}
 	to := d.fs.PathJoin(d.join(removedName), removingLine.FindStringSubmatch(lines[0])[1])
 	if d.options.ReadOnly {
-		return newOpenError(ErrUnpaired, "The files of a removed member were being moved from %s to %s. Start the member, which finishes that.", d.path, to)
+		return newOpenError(ErrAmbiguous, "The files of a removed member were being moved from %s to %s. Start the member, which finishes that.", d.path, to)
 	}
 	names, err := listIfExists(d.fs, d.path)
 	if err != nil {

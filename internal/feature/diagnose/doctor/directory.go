@@ -225,6 +225,8 @@ func (d *directoryCheck) addUnpaired(err error) {
 	hasLog := slices.Contains(names, "log")
 	hasStore := slices.ContainsFunc(names, isStore)
 	switch {
+	case errors.Is(err, datadir.ErrAmbiguous):
+		d.addAdvised("directory-incomplete", "No file is lost.", "path", d.path, "cause", err.Error())
 	case hasStore && !hasLog && !slices.Contains(names, "WALDIR"):
 		d.add("store-without-log", "path", d.path)
 	case hasLog && !hasStore:

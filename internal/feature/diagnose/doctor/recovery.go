@@ -10,6 +10,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"holdfast/internal/cluster/quorum"
+	"holdfast/internal/feature/diagnose/remedy"
 )
 
 // The advice for the situations of docs/operations/troubleshooting.md. A line is a step. A test compares the steps with that page.
@@ -46,8 +47,10 @@ const (
 	adviceMemberDown = "Start {name} again with its data directory. If it runs, check its log and the network. " +
 		adviceAskNewAddress + "Then check again: \"holdfast status\".\n"
 	adviceLostDisk  = "{remedy:rejoin}\n{remedy:replace}"
-	adviceLostFiles = adviceLostDisk + "\n{remedy:restore}"
-	adviceUnlisted  = "{name} is no longer in the peer list, so the leader removes it after --peers-remove-after. Stop no other member until then.\n" +
+	adviceLostFiles = remedy.AskOthers + "\n" + adviceLostDisk + "\n{remedy:restore}"
+	adviceSaveStore = "If the log of a sole member is lost, its store may be newer than any backup. " +
+		"\"holdfast snapshot export --without-log {path} FILE\" saves it for \"holdfast snapshot restore\".\n"
+	adviceUnlisted = "{name} is no longer in the peer list, so the leader removes it after --peers-remove-after. Stop no other member until then.\n" +
 		"If it was taken out by mistake, list it again and start it. " +
 		"If it only has a new address, add that to --endpoints, and check again."
 
@@ -65,6 +68,7 @@ const (
 	adviceRepair     = "{remedy:repair}"
 	adviceAskAnother = "It cannot check a password in that state, so ask another member.\n" + adviceRepair
 	adviceAlone      = "There is no other member to fetch the data from.\n{remedy:restore}"
+	adviceOnlyVoter  = "A repair needs another voter. Stop this member, and ask another one: \"holdfast status --endpoints=OTHER\"."
 	adviceFenced     = "Point clients at the cluster that has taken over. Do not disarm the alarm, or both clusters accept writes.\n" +
 		"To see which one has taken over, and whether failback is possible, ask the Holdfast cluster: \"holdfast follow status --endpoints=HOLDFAST\"."
 	adviceSourceSilent = "Start the source again, or correct the network or the --follow flags. \"holdfast follow status\" shows the error.\n" +
@@ -329,6 +333,8 @@ func (f *facts) addDamaged(r *findingList, finding string, id uint64, pairs ...s
 	switch member := f.member(id); {
 	case len(f.members) == 1:
 		advice = adviceAlone
+	case member != nil && !member.IsLearner && len(f.voters().Incoming) == 1:
+		advice = adviceOnlyVoter
 	case id == 0:
 		advice, name, other = adviceAskAnother, "NAME", "OTHER"
 	case f.overview.GetAuthEnabled() && member != nil && len(others) > 0:

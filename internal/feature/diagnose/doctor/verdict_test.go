@@ -203,6 +203,10 @@ func TestVerdictOfOverview(t *testing.T) {
 			o.Members[1].Status, _ = proto.Marshal((*pb.StatusResponse)(s))
 			o.Members[1].Unready = []string{"linearizable_read failed: context deadline exceeded"}
 		}, Warnings, "not-ready", "no-leader"},
+		"the only voter is damaged": {func(o *overview) {
+			o.Members[0].Metrics = "holdfast_quarantined 1\n"
+			o.Members[1].Member.IsLearner, o.Members[2].Member.IsLearner = true, true
+		}, Degraded, "needs another voter", "member repair"},
 		"a fence":             {func(o *overview) { o.Fences = []uint64{99} }, Degraded, "holdfast follow status", "repair"},
 		"a peer certificate":  {certificate(true, -time.Hour, false), Degraded, "--peer-cert-file", "--cert-file"},
 		"a certificate":       {certificate(false, 100*time.Hour, false), Warnings, "in 4 days (client certificate of m2)", "--peer-cert-file"},

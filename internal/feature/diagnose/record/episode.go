@@ -50,7 +50,11 @@ func (r *Record) update(e *recorded) {
 	}
 	open := r.mu.episodes[keyOf(e)]
 	if open == nil {
-		open = &openEpisode{allowed: r.allow(event.Kind(e.Kind))}
+		counted := event.Kind(e.Kind)
+		if isRangeDeletion(e) {
+			counted += " by one call" // many small calls must not take the place of a burst
+		}
+		open = &openEpisode{allowed: r.allow(counted)}
 		r.mu.episodes[keyOf(e)] = open
 	}
 	open.current = e

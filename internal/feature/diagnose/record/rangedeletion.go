@@ -2,6 +2,7 @@ package record
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -25,9 +26,13 @@ func isRangeDeletion(e *recorded) bool {
 	return event.Kind(e.Kind) == event.Deletions && strings.HasPrefix(e.Subject, callSubject)
 }
 
-// jobOf is the same for the range deletions of one caller in one tree. Without authentication, a job and an operator
-// may be the same caller.
-func jobOf(e *recorded) string { return e.Culprit + "\n" + treeOf(e.Topic) }
+var numbers = regexp.MustCompile(`\d+`)
+
+// jobOf is the same for calls that look like one job: they have one caller, one prefix apart from its numbers, and one
+// order of magnitude. The caller alone is not enough, because a job and an operator may share a user and a machine.
+func jobOf(e *recorded) string {
+	return fmt.Sprintln(e.Culprit, numbers.ReplaceAllString(e.Topic, "0"), len(fmt.Sprint(e.Amount)))
+}
 
 // ReportRangeDeletion records what a call has deleted.
 func (r *Record) ReportRangeDeletion(d machine.Deletion, method, caller string) {
@@ -108,6 +113,9 @@ func mergeRangeDeletions(events []*recorded) {
 			continue // a script deletes one prefix after another, and each needs its own command
 		}
 		s.last.Culprit += s.describe()
+		if slices.ContainsFunc(s.earlier, func(e *recorded) bool { return e.Topic != s.last.Topic }) {
+			s.last.Culprit += ", with other numbers in the prefix"
+		}
 		for _, e := range s.earlier {
 			e.Merged = true
 		}

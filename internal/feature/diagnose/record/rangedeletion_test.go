@@ -30,14 +30,14 @@ func TestRegularRangeDeletions(t *testing.T) {
 			defer r.Close(nil)
 			for i := range 100 {
 				if deleteRangeNow(r, 2*i+2, fmt.Sprint("/builds/", i, "/"), 30); i == 90 {
-					deleteRangeNow(r, 2*i+3, "/config/k", 20)
+					deleteRangeNow(r, 2*i+3, "/builds/config/k", 20)
 				}
 				pass(r, every, 0)
 			}
 			for _, lines := range [][]*recorded{linesOf(storyOf(t, r)), Notable(storyOf(t, r))} {
 				text := fmt.Sprint(lines)
 				if len(lines) != 2 || !strings.Contains(text, "times before") ||
-					!strings.Contains(text, "--at=182 --written=183 --prefix /config/") {
+					!strings.Contains(text, "--at=182 --written=183 --prefix /builds/config/") {
 					t.Errorf("every %v: %v", every, lines)
 				}
 			}
@@ -60,6 +60,30 @@ func TestRangeDeletionsInABurst(t *testing.T) {
 			pass(r, Interval, 0)
 			if lines := linesOf(storyOf(t, r)); len(lines) != want || strings.Count(told(t, r), "undelete") != 5 {
 				t.Errorf("with %d more keys: %v", singleKeys, lines)
+			}
+		})
+	}
+}
+
+// Neither a job nor many small calls hide a large deletion.
+func TestLargeDeletionKeepsItsLine(t *testing.T) {
+	for name, prefixOf := range map[string]func(int) string{
+		"one job":   func(i int) string { return fmt.Sprint("/app/", i, "/") },
+		"many jobs": func(i int) string { return "/" + strings.Repeat("a", i+1) + "/" },
+	} {
+		virtualtime.Test(t, func(t *testing.T) {
+			r := start(disk(t))
+			defer r.Close(nil)
+			for i := range 70 {
+				keys := int64(20)
+				if i == 2 || i == 65 {
+					keys = 5000
+				}
+				deleteRangeNow(r, i+2, prefixOf(i), keys)
+				pass(r, 2*Interval, 0)
+			}
+			if lines := fmt.Sprint(linesOf(storyOf(t, r))); strings.Count(lines, "5000 keys") != 2 {
+				t.Errorf("%s: %s", name, lines)
 			}
 		})
 	}

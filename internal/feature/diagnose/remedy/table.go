@@ -17,7 +17,7 @@ var (
 		Name:  "undelete",
 		needs: []need{{clause: "that was a mistake"}},
 		goal:  "bring the keys back",
-		cost:  "Watchers see them as new.",
+		cost:  "Any jobs and locks among them return too.",
 		steps: "Run: {command}",
 	}
 	DiscardHistory = &Remedy{
@@ -36,12 +36,16 @@ var (
 	}
 	Disarm = &Remedy{
 		Name:  "disarm",
-		needs: []need{{clause: "nobody has raised an alarm to stop writes"}},
-		goal:  "clear all alarms",
-		cost:  "Clients can then write again.",
+		needs: []need{{clause: "this is the only alarm"}, {clause: "nobody has raised it to stop writes"}},
+		goal:  "clear it",
+		cost:  "The command clears every alarm.",
 		steps: `Run "holdfast alarm disarm".`,
 	}
 )
+
+// AskOthers comes before the remedies for lost data where the quorum is unknown. Without a quorum, none of them may apply.
+const AskOthers = `If the cluster has other members, "holdfast status --endpoints=OTHER" says whether they have a quorum, ` +
+	"and what to do if not."
 
 // The remedies for a member that has lost its data or its address.
 var (
