@@ -350,7 +350,7 @@ func TestDirectories(t *testing.T) {
 	if err := os.Chmod(dir, 0o755); err != nil {
 		t.Fatal(err)
 	}
-	mustPrint(t, serveOnce(t, "--data-dir", dir, "--strict-permissions"), 1, dir, "chmod")
+	mustPrint(t, serveOnce(t, "--data-dir", dir, "--strict-permissions"), 1, dir, "mode 0700")
 	s := servertest.StartIn(t, dir)
 	s.Stop()
 	warned := 0

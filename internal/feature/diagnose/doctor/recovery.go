@@ -68,7 +68,7 @@ const (
 	adviceRepair     = "{remedy:repair}"
 	adviceAskAnother = "It cannot check a password in that state, so ask another member.\n" + adviceRepair
 	adviceAlone      = "There is no other member to fetch the data from.\n{remedy:restore}"
-	adviceOnlyVoter  = "A repair needs another voter. Stop this member, and ask another one: \"holdfast status --endpoints=OTHER\"."
+	adviceOnlyVoter  = "A repair needs another voter. The manual says how an observer takes over."
 	adviceFenced     = "Point clients at the cluster that has taken over. Do not disarm the alarm, or both clusters accept writes.\n" +
 		"To see which one has taken over, and whether failback is possible, ask the Holdfast cluster: \"holdfast follow status --endpoints=HOLDFAST\"."
 	adviceSourceSilent = "Start the source again, or correct the network or the --follow flags. \"holdfast follow status\" shows the error.\n" +

@@ -52,7 +52,8 @@ func (r *Record) update(e *recorded) {
 	if open == nil {
 		counted := event.Kind(e.Kind)
 		if isRangeDeletion(e) {
-			counted += " by one call" // many small calls must not take the place of a burst
+			// Many small calls must not take the place of a larger one, or of a burst.
+			counted += event.Kind(" by one call of " + magnitudeOf(e) + " keys")
 		}
 		open = &openEpisode{allowed: r.allow(counted)}
 		r.mu.episodes[keyOf(e)] = open

@@ -31,7 +31,13 @@ var numbers = regexp.MustCompile(`\d+`)
 // jobOf is the same for calls that look like one job: they have one caller, one prefix apart from its numbers, and one
 // order of magnitude. The caller alone is not enough, because a job and an operator may share a user and a machine.
 func jobOf(e *recorded) string {
-	return fmt.Sprintln(e.Culprit, numbers.ReplaceAllString(e.Topic, "0"), len(fmt.Sprint(e.Amount)))
+	return fmt.Sprintln(e.Culprit, numbers.ReplaceAllString(e.Topic, "0"), magnitudeOf(e))
+}
+
+// magnitudeOf returns a text such as "100 to 999" for the number of deleted keys.
+func magnitudeOf(e *recorded) string {
+	digits := len(fmt.Sprint(e.Amount))
+	return "1" + strings.Repeat("0", digits-1) + " to " + strings.Repeat("9", digits)
 }
 
 // ReportRangeDeletion records what a call has deleted.

@@ -82,7 +82,11 @@ func TestLargeDeletionKeepsItsLine(t *testing.T) {
 				deleteRangeNow(r, i+2, prefixOf(i), keys)
 				pass(r, 2*Interval, 0)
 			}
-			if lines := fmt.Sprint(linesOf(storyOf(t, r))); strings.Count(lines, "5000 keys") != 2 {
+			deleteRangeNow(r, 100, "/smaller/", 300)
+			deleteNow(r, 101, "/burst/", 5000)
+			pass(r, Interval, 0)
+			lines := fmt.Sprint(linesOf(storyOf(t, r)))
+			if strings.Count(lines, "5000 keys") != 3 || !strings.Contains(lines, "300 keys") {
 				t.Errorf("%s: %s", name, lines)
 			}
 		})
