@@ -29,7 +29,8 @@ command it works without a quorum.
 
 The doctor does not replace monitoring: it sees one moment, and the members' latencies
 in the last five minutes. Leader changes count for two hours, and gaps in the archive for a day. etcd
-and releases up to 0.4.0 count these events since their start.
+and releases up to 0.4.0 count these events since their start. A leader that a member has lost and found again is no
+change. A slow round trip counts only if two probes in a row have it.
 In a running cluster it checks the size of values in the first %d MiB, in
 key order. In a data directory it checks all values. The doctor also checks etcd clusters, except for
 what only Holdfast's metrics show.
