@@ -87,7 +87,10 @@ func TestSurvivorWithNewAddressIntegration(t *testing.T) {
 		moved.InitialCluster = strings.Replace(list, old.AdvertisedPeerURL(), moved.AdvertisedPeerURL(), 1)
 		other.InitialCluster, s.east[0].InitialCluster = moved.InitialCluster, list
 		s.check(other.Start())
-		s.awaitLog(other, "serving client traffic")
+		s.eventually(func() error { // only a member that answers becomes a voter
+			_, err := s.read(other, true)
+			return err
+		})
 
 		mustPrint(s.t, s.recover(moved, "--yes", "--discard-newer"), 1, "not for copies", "add --new-addresses")
 		moved.Flags = append(moved.Flags, "--new-addresses")
