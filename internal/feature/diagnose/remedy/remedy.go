@@ -63,6 +63,9 @@ type Remedy struct {
 	steps string
 }
 
+// Summary returns the goal and the cost. They are the same in every text of the remedy, but for the first letter's case.
+func (r *Remedy) Summary() string { return r.goal + ". " + r.cost }
+
 // For returns the text for a shape, and whether the precondition holds. With No, the text is empty.
 func (r *Remedy) For(s Shape) (text string, holds Fact) {
 	var unknown []string
@@ -74,7 +77,7 @@ func (r *Remedy) For(s Shape) (text string, holds Fact) {
 			return "", No
 		}
 	}
-	text = r.goal + ". " + r.cost + " " + r.steps
+	text = r.Summary() + " " + r.steps
 	if unknown == nil {
 		return strings.ToUpper(text[:1]) + text[1:], Yes
 	}

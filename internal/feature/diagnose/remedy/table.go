@@ -2,7 +2,8 @@ package remedy
 
 // All lists the remedies.
 var All = []*Remedy{StartServer, Undelete, DiscardHistory, LimitHistory, Disarm, Repair, Rejoin, Replace, Remove,
-	Restore, RecordAddress, TakeDirectory, SetRootPassword, FinishUpgrade}
+	Restore, RecordAddress, TakeDirectory, SetRootPassword, FinishUpgrade,
+	Recover, ForceNewCluster, UndoRecovery, Renumber, DropOneCluster, FinishRestore, Overrule, StartEmpty, AddMember}
 
 var (
 	dataIsLost = need{clause: "the member's data is lost or damaged"}
