@@ -10,18 +10,20 @@ import (
 	"holdfast/internal/testkit/servertest"
 )
 
-// A finding names its member once. A URL that several members advertise names none of them.
+// A finding names its member once, also one whose URL another member advertises too.
 func TestNamesInFindings(t *testing.T) {
 	described := servertest.Members(t, 3)
 	shared := described[2].Client
 	described[0].Flags = append(described[0].Flags, "--unsafe-no-fsync")
 	described[1].Flags = append(described[1].Flags, "--unsafe-no-fsync", "--advertise-client-urls="+shared)
+	described[2].Flags = append(described[2].Flags, "--unsafe-no-fsync")
 	list := servertest.StartCluster(t, described)
 	w := open(t)
 	w.visit(list[0].Endpoint())
+	w.sees("also m")
 	w.press("Cluster")
 	w.sees("The member m0 runs with --unsafe-no-fsync")
-	w.sees("The member at " + shared + " runs with --unsafe-no-fsync")
+	w.sees("The member m1 runs with --unsafe-no-fsync")
 	if page := value[string](w, "document.body.innerText"); strings.Contains(page, "belongs to") {
 		t.Error(page)
 	}

@@ -6,7 +6,8 @@ import { count, lasting } from './text.js'
 
 /**
  * @typedef {{health: string, sentence: string, source: string, finding: string, steps: {text: string, command?: string}[], next: string}} Verdict
- * @typedef {{verdict: Verdict, members: object[], findings: object[], facts: {name: string, text: string}[]}} Summary see doctor.Summary
+ * @typedef {{id: string, severity: string, sentence: string, advice: string, member?: string, memberName?: string}} Finding
+ * @typedef {{verdict: Verdict, members: object[], findings: Finding[], facts: {name: string, text: string}[]}} Summary see doctor.Summary
  * @typedef {{summary?: Summary, at?: number, error?: Error}} Health the last summary, when it came, and why there is no newer one
  */
 
@@ -34,7 +35,7 @@ async function look() {
   let now
   try {
     // Only a page that shows the summary keeps the session alive.
-    now = { summary: withNames(await api.send(readers.size ? 'cluster' : 'health', {}, AbortSignal.timeout(timeout))), at: Date.now() }
+    now = { summary: await api.send(readers.size ? 'cluster' : 'health', {}, AbortSignal.timeout(timeout)), at: Date.now() }
   } catch (error) {
     now = { ...health, error }
   }
@@ -44,33 +45,6 @@ async function look() {
   const { verdict, members } = health.summary ?? {}
   api.setStale(verdict?.health === 'unavailable' || members?.find(m => m.id === api.session.id)?.role === 'no leader')
   draw()
-}
-
-// These findings are about the addresses of a member, not about the member.
-const aboutAddresses = /^(advertised-|peer-localhost|no-authentication)/
-
-/**
- * withNames calls each member by its name in the sentences of a summary. The command line names it by its endpoint or its ID.
- * @param {Summary} summary
- */
-function withNames(summary) {
-  /**
-   * Members may all advertise a gateway, or localhost. Such a URL names none of them.
-   * @param {string} url
-   */
-  const isOwn = url => summary.members.filter(m => m.clientURLs?.includes(url)).length === 1
-  const names = new Map(summary.members.filter(m => m.name && summary.members.every(o => o === m || o.name !== m.name))
-    .flatMap(m => [m.id, m.id.padStart(16, '0'), ...m.clientURLs?.filter(isOwn) ?? [], ...m.peerURLs ?? []]
-      .map(word => [word, m.name])))
-  /** @param {string} text */
-  const named = text => text.replace(/(?<=member) at (\S+[^\s.,:;)])|\w+:\/\/[^\s,)]*[^\s.,:;)]|\b[0-9a-f]{12,16}\b/g,
-    (word, at) => names.has(at) ? ' ' + names.get(at) : names.get(word) ?? word)
-  for (const f of summary.findings.filter(f => !aboutAddresses.test(f.id))) {
-    const sentence = named(f.sentence)
-    summary.verdict.sentence = summary.verdict.sentence.replace(f.sentence, () => sentence)
-    f.sentence = sentence
-  }
-  return summary
 }
 
 function draw() {

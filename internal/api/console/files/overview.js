@@ -82,6 +82,17 @@ function members(s) {
 const facts = list => el('dl', { class: 'tiles' }, list.map(f => el('div', {}, el('dt', {}, f.name), el('dd', {}, shown(f.text)))))
 
 /**
+ * moreCases says where else a finding applies: at which other members, or else how often.
+ * @param {import('./health.js').Finding} first
+ * @param {import('./health.js').Finding[]} more
+ */
+function moreCases(first, more) {
+  const names = [...new Set(more.map(f => f.memberName))]
+  const elsewhere = more.every(f => f.memberName && f.member !== first.member)
+  return elsewhere ? ['also ', shown(names.join(', '))] : plural(more.length, 'more case')
+}
+
+/**
  * others lists the findings that the verdict and the table do not show, with one entry for each kind.
  * @param {import('./health.js').Summary} s
  */
@@ -90,6 +101,6 @@ function others(s) {
   const kinds = [...new Set(rest.map(f => f.id))].map(id => rest.filter(f => f.id === id))
   return rest.length ? el('section', { 'aria-label': 'Findings' }, el('h2', {}, s.verdict.health === 'warning' ? 'Warnings' : 'Other findings'),
     el('ul', { class: 'findings' }, kinds.map(([f, ...same]) => el('li', { class: f.severity },
-      el('p', {}, shown(f.sentence), same.length ? el('span', { class: 'dim' }, ' (' + plural(same.length, 'more case') + ')') : null),
+      el('p', {}, shown(f.sentence), same.length ? el('span', { class: 'dim' }, ' (', moreCases(f, same), ')') : null),
       el('p', { class: 'dim' }, advice(f.advice), ' ', manualLink(f.id)))))) : null
 }

@@ -44,18 +44,24 @@ func (f *facts) shape() remedy.Shape {
 	return s
 }
 
+// renderer returns the one for these facts. A cluster's only member needs no name.
+func (f *facts) renderer() renderer {
+	return renderer{shape: f.shape(), connectionFlags: f.connectionFlags, byName: f.forConsole,
+		addNames: !f.forConsole && len(f.members) > 1}
+}
+
 // stepsOf turns the lines of an advice for the condition with an id into steps. next is their first command that may
 // be run without reading them: one that changes nothing, or a remedy whose precondition holds (Y6).
-func (r *findingList) stepsOf(id, advice string, fill func(string) string) (steps []Step, next string) {
+func (w renderer) stepsOf(id, advice string, fill func(string) string) (steps []Step, next string) {
 	for line := range strings.SplitSeq(advice, "\n") {
 		holds := remedy.Unknown
 		if name := remedyLine.FindStringSubmatch(line); name != nil {
-			line, holds = remedy.Named(name[1]).For(r.shape)
+			line, holds = remedy.Named(name[1]).For(w.shape)
 		}
 		if line == "" {
 			continue
 		}
-		step := r.advise(line, fill)
+		step := w.advise(line, fill)
 		if holds == remedy.Yes || isOneOf(readingCommands, step.Command) {
 			next = cmp.Or(next, step.Command)
 		}
@@ -70,7 +76,7 @@ func (r *findingList) stepsOf(id, advice string, fill func(string) string) (step
 // advise turns one line of advice into a Step. fill replaces the placeholders in a text. Commands in double quotes are made ready
 // to be pasted into a shell, and those that talk to the cluster get the connection flags. The first of them is the Step's
 // Command.
-func (r *findingList) advise(advice string, fill func(string) string) Step {
+func (w renderer) advise(advice string, fill func(string) string) Step {
 	var b strings.Builder
 	var firstCommand string
 	for {
@@ -88,7 +94,7 @@ func (r *findingList) advise(advice string, fill func(string) string) Step {
 		words = slices.DeleteFunc(words, func(word string) bool { return word == "" || word == "--endpoints=" })
 		line := shell.Command(words...)
 		if !isOneOf(offlineCommands, line) && !slices.Contains(words, "--help") {
-			line = shell.ToCluster(r.connectionFlags, words[1:]...)
+			line = shell.ToCluster(w.connectionFlags, words[1:]...)
 		}
 		firstCommand = cmp.Or(firstCommand, line)
 		b.WriteString(`"` + line + `"`)

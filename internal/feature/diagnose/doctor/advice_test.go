@@ -18,10 +18,10 @@ import (
 // empty password has no precondition.
 func TestNextCommandIsSafe(t *testing.T) {
 	safe := regexp.MustCompile(`^$|^holdfast ((follow |secret )?status|doctor|events|du|top|archive)( --|$)`)
-	for _, c := range append([]Condition{{ID: "foreign-peer", Advice: adviceStaleObservers}}, conditions...) {
-		steps, next := new(findingList).stepsOf(c.ID, c.Advice, func(text string) string { return text })
-		if len(steps) == 0 || !safe.MatchString(next) && c.ID != "root-without-password" {
-			t.Errorf("%s has the steps %v, and the next command %q", c.ID, steps, next)
+	for _, c := range append([]condition{{id: "foreign-peer", advice: adviceStaleObservers}}, conditions...) {
+		steps, next := renderer{}.stepsOf(c.id, c.advice, func(text string) string { return text })
+		if len(steps) == 0 || !safe.MatchString(next) && c.id != "root-without-password" {
+			t.Errorf("%s has the steps %v, and the next command %q", c.id, steps, next)
 		}
 	}
 }

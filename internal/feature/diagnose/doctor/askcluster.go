@@ -19,22 +19,22 @@ const settleTime = time.Second
 
 // refreshTerms asks for the terms again if they differ, because they do for a moment during an election.
 func (f *facts) refreshTerms(ctx context.Context, o *Options) {
-	if terms, _ := groupBy(f.askable(), (*endpointState).term); len(terms) < 2 || !throttle.Sleep(ctx, settleTime) {
+	if len(groupBy(f.askable(), (*member).term)) < 2 || !throttle.Sleep(ctx, settleTime) {
 		return
 	}
 	for _, m := range f.askable() {
-		if again, err := request(ctx, o, m, "its status", m.askStatus); err == nil {
+		if again, err := request(ctx, o, m.probe, "its status", m.probe.askStatus); err == nil {
 			m.status = again
 		}
 	}
 }
 
-// collectHashes asks every member for HashKV at the lowest of their revisions, and stores the answers in their states. A hash
+// collectHashes asks every member for HashKV at the lowest of their revisions, and stores the answers in f. A hash
 // with another compaction revision than the first is dropped as not comparable. Nothing is asked of a single member, or of
 // members of different clusters.
 func (f *facts) collectHashes(ctx context.Context, o *Options) {
 	members := f.askable()
-	if clusters, _ := groupBy(members, (*endpointState).cluster); len(members) < 2 || len(clusters) > 1 {
+	if len(members) < 2 || len(groupBy(members, (*member).clusterID)) > 1 {
 		return
 	}
 	for i, m := range members {
@@ -42,15 +42,19 @@ func (f *facts) collectHashes(ctx context.Context, o *Options) {
 			f.hashRev = rev
 		}
 	}
-	parallel.Each(members, func(_ int, m *endpointState) {
-		m.hash, _ = request(ctx, o, m, "the hash of its keys", func(ctx context.Context) (*clientv3.HashKVResponse, error) {
-			return m.client.HashKV(ctx, m.endpoint, f.hashRev)
+	const what = "the hash of its keys"
+	hashes := make([]*clientv3.HashKVResponse, len(members))
+	parallel.Each(members, func(i int, m *member) {
+		hashes[i], _ = request(ctx, o, m.probe, what, func(ctx context.Context) (*clientv3.HashKVResponse, error) {
+			return m.probe.client.HashKV(ctx, m.probe.endpoint, f.hashRev)
 		})
 	})
-	var first *clientv3.HashKVResponse
-	for _, m := range members {
-		if first = cmp.Or(first, m.hash); m.hash != nil && m.hash.CompactRevision != first.CompactRevision {
-			m.hash, m.failed = nil, append(m.failed, failedCheck{"the hash of its keys", errOtherCompaction})
+	f.hashes = map[*member]*clientv3.HashKVResponse{}
+	for i, m := range members {
+		if hashes[i] != nil && hashes[i].CompactRevision != cmp.Or(hashes...).CompactRevision {
+			m.probe.failed = append(m.probe.failed, failedCheck{what, errOtherCompaction})
+		} else {
+			f.hashes[m] = hashes[i]
 		}
 	}
 }
@@ -65,25 +69,25 @@ func (f *facts) queryClusterData(ctx context.Context, o *Options) {
 	if len(members) == 0 {
 		return
 	}
-	m := members[0]
-	if m.status.Leader != 0 {
-		if answer, err := request(ctx, o, m, "the leases", m.client.Leases); err == nil {
+	p := members[0].probe
+	if p.status.Leader != 0 {
+		if answer, err := request(ctx, o, p, "the leases", p.client.Leases); err == nil {
 			f.leases = len(answer.Leases)
 		}
 		// Only Holdfast has an overview. It refuses every empty password, so trying one would only put a failed login
 		// of root into its audit file.
-		if m.authEnabled != nil && *m.authEnabled && m.overview == nil {
-			f.emptyRoot, _ = request(ctx, o, m, "whether root has a password", func(ctx context.Context) (bool, error) { return m.rootPasswordEmpty(ctx, o) })
+		if p.authEnabled.yes() && p.overview == nil {
+			f.emptyRoot, _ = request(ctx, o, p, "whether root has a password", func(ctx context.Context) (bool, error) { return p.rootPasswordEmpty(ctx, o) })
 		}
 	}
-	f.findLarge(ctx, o, m)
+	f.findLarge(ctx, o, p)
 }
 
 // rootPasswordEmpty reports whether root can log in with an empty password. It uses a separate connection.
-func (m *endpointState) rootPasswordEmpty(ctx context.Context, o *Options) (bool, error) {
+func (p *probe) rootPasswordEmpty(ctx context.Context, o *Options) (bool, error) {
 	spec := o.Spec
 	spec.Auth = nil
-	spec.Endpoints = []string{m.endpoint}
+	spec.Endpoints = []string{p.endpoint}
 	client, err := tlsconf.NewQuietClient(&spec)
 	if err != nil {
 		return false, err
@@ -104,11 +108,11 @@ const pageKeys = 64
 
 // findLarge reads keys in order, at one revision and without a leader, and keeps the largest values
 // above the limit. It reads a sample: it begins no page after Limits.ScanBytes or after o.Timeout.
-func (f *facts) findLarge(ctx context.Context, o *Options, m *endpointState) {
+func (f *facts) findLarge(ctx context.Context, o *Options, p *probe) {
 	from, revision, read := "\x00", int64(0), int64(0)
 	for end := time.Now().Add(o.Timeout); read < o.Limits.ScanBytes && time.Now().Before(end); {
-		page, err := request(ctx, o, m, "the keys and values", func(ctx context.Context) (*clientv3.GetResponse, error) {
-			return m.client.Get(ctx, from, clientv3.WithFromKey(), clientv3.WithLimit(pageKeys), clientv3.WithSerializable(), clientv3.WithRev(revision))
+		page, err := request(ctx, o, p, "the keys and values", func(ctx context.Context) (*clientv3.GetResponse, error) {
+			return p.client.Get(ctx, from, clientv3.WithFromKey(), clientv3.WithLimit(pageKeys), clientv3.WithSerializable(), clientv3.WithRev(revision))
 		})
 		if err != nil {
 			return

@@ -22,7 +22,8 @@ func TestHealthOfMembers(t *testing.T) {
 	if s.Verdict.Health != Unavailable || s.Verdict.Sentence != stalled+" Too few voting members are left: nothing can be written." {
 		t.Errorf("two stalled logs: %+v", s.Verdict)
 	}
-	expect(t, summary("", `holdfast_health_fault{fault="disk-full"} 1`).Findings, "member-disk-full", "The disk of the member m2 has run out of space or inodes (0 B free).")
+	expect(t, summary("", `holdfast_health_fault{fault="disk-full"} 1`).Findings, "member-disk-full",
+		"The disk of the member m2 has run out of space or inodes (its free space is unknown).")
 
 	const lost2, lost3 = `holdfast_peer_link_lost{To="2"} 1`, `holdfast_peer_link_lost{To="3"} 1`
 	expect(t, summary("", lost3, lost2).Findings, "link-cut", "The link between m2 and m3 does not work.")

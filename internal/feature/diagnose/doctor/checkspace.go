@@ -4,8 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
-	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
@@ -16,119 +14,123 @@ import (
 	"holdfast/internal/lib/shell"
 )
 
-// timeLeft returns when the member expects to reach a limit, "disk" or "quota". It reports false if no end is in sight.
-func (m *endpointState) timeLeft(limit string) (time.Duration, bool) {
-	seconds, known := m.metrics.get("holdfast_space_left_seconds", "limit", limit)
-	return time.Duration(seconds) * time.Second, known && seconds < forecast.Horizon.Seconds()
-}
-
-func (m *endpointState) hasNoSpaceAlarm() bool {
-	return slices.ContainsFunc(m.alarms, func(a *pb.AlarmMember) bool { return a.Alarm == pb.AlarmType_NOSPACE })
+// liveBytes returns what the member's quota counts. etcd and Holdfast's earlier releases report it as the size in use.
+func (s *state) liveBytes() int64 {
+	return s.metrics.liveBytes.or((*pb.StatusResponse)(s.status).GetDbSizeInUse())
 }
 
 // space returns the member's verdict about its space. etcd and releases up to 0.6.0 report none, so the same rule is
 // applied to the facts that they do report. ownAlarm says that NOSPACE is raised for the member.
-func (m *endpointState) space(ownAlarm bool) space.Verdict {
-	bytes := func(name string, pair ...string) int64 { return int64(m.metrics.value(name, pair...)) }
-	free, known := m.metrics.get("holdfast_disk_free_bytes")
-	status := (*pb.StatusResponse)(m.status) // it may be nil
-	reason := fmt.Sprint(status.GetErrors())
+func (s *state) space(ownAlarm bool) space.Verdict {
+	told := &s.metrics
+	noInodes, logBlocked := filesLacking(s.status)
 	v := space.Decide(&space.Facts{
 		Disk: &space.Disk{
-			Known: known, Free: int64(free), Reserve: bytes("holdfast_setting", "name", "min-free-bytes"),
-			NoInodes: strings.Contains(reason, "inodes"), WasFull: ownAlarm,
-			Deletion: bytes("holdfast_space_set_aside_bytes"), Counted: true, Covered: true,
+			Known: told.freeBytes.known, Free: told.freeBytes.value, Reserve: told.reserve.or(0),
+			NoInodes: noInodes, WasFull: ownAlarm, Deletion: told.setAside.or(0), Counted: true, Covered: true,
 		},
-		LogBlocked: strings.Contains(reason, "--wal-dir"),
-		Quota:      status.GetDbSizeQuota(), Live: m.liveBytes(), Alarmed: ownAlarm, OwnAlarm: ownAlarm,
+		LogBlocked: logBlocked, Alarmed: ownAlarm, OwnAlarm: ownAlarm,
+		Quota: (*pb.StatusResponse)(s.status).GetDbSizeQuota(), Live: s.liveBytes(),
 	})
-	uncovered, reports := m.metrics.get("holdfast_space_uncovered_bytes")
-	if !reports {
-		return v
+	if told.uncovered.known {
+		v.Cause, v.Uncovered = told.lacking, told.uncovered.value
+		v.DiskFull = v.Cause != space.None && v.Cause != space.NoQuota
 	}
-	v.Cause, v.Uncovered = space.None, int64(uncovered)
-	for _, cause := range space.Causes {
-		if m.metrics.on("holdfast_space_lacking", "cause", cause.String()) {
-			v.Cause = cause
-		}
-	}
-	v.DiskFull = v.Cause != space.None && v.Cause != space.NoQuota
 	return v
 }
 
 // diskIsFull reports whether the member's disk has no room for writes. An idle member has no fault yet.
-func (m *endpointState) diskIsFull() bool {
-	return m.fault() == health.DiskFull || m.space(false).DiskFull
+func (s *state) diskIsFull() bool {
+	return s.metrics.fault == health.DiskFull || s.space(false).DiskFull
 }
 
-// The member may have missed more than fits. The others then cannot free its disk, and it cannot give them a quorum.
-const adviceMemberDiskFull = "Free space on the disk of its data directory and of --wal-dir, or enlarge it. " +
-	"The member then catches up by itself, for which it may need room for a second store. " +
-	"Then check again: \"holdfast status\".\n" +
-	"If other members are down, start them. They can have a quorum without this member.\n" +
-	"If the disk cannot grow, delete keys and compact while the others have a quorum. " +
-	"Then replace this member by an empty one, because it applies no deletions."
-
-const adviceRoomToDelete = "A large deletion can stop the member {member} until you free {missing} on its disk, " +
-	"or enlarge it. If you cannot, delete in small parts, and compact after each."
-
-// checkDeletions reports a disk that has no room to delete all keys, and the leases that wait for that room.
-func (f *facts) checkDeletions(r *findingList, m *endpointState) {
-	if leases := int64(m.metrics.value("holdfast_leases_postponed")); leases > 0 {
-		r.add("expiry-postponed", "leases", shell.Count(leases, "expired lease"))
+// checkSpace reports a member that is short of space or of quota, or will be.
+func (f *facts) checkSpace(r *findingList, m *member) {
+	told, verdict := &m.metrics, m.space(false)
+	if leases := told.leasesPostponed; leases.above(0) {
+		r.add("expiry-postponed", nil, "leases", shell.Count(leases.value, "expired lease"))
 	}
-	if v := m.space(false); v.Uncovered > 0 {
-		r.add("no-room-to-delete", "member", f.nameAt(m), "missing", sizeAtLeast(v.Uncovered))
+	if verdict.Uncovered > 0 {
+		r.add("no-room-to-delete", m, "missing", sizeAtLeast(verdict.Uncovered))
+	}
+	if lacks := told.reclaimLacks; lacks.above(0) {
+		r.add("reclaim-blocked", m, "room", sizeAtLeast(lacks.value))
+	}
+	if left := told.diskLeft; left.above(0) && left.below(forecast.Horizon) {
+		r.add("disk-filling", m, "time", left.value)
+	}
+	if free := told.freeBytes; free.known &&
+		(free.below(f.limits.freeBytes(uint64(told.diskBytes.or(0)))) || verdict.Spare < 0) {
+		id := "little-disk-space"
+		if m.observer {
+			id = "observer-disk-space"
+		}
+		r.add(id, m, "free", size(free.value), "reserve", size(told.reserve.or(0)+told.setAside.or(0)))
+	}
+	if !m.observer { // it has no quota
+		f.checkQuota(r, m)
+	}
+	if told.compacts.no() { // a member that does not report its settings, such as etcd's, may compact automatically
+		f.checkHistory(r, m)
 	}
 }
 
-// sizeAtLeast prints a size, rounded up.
-func sizeAtLeast(bytes int64) string {
+func (f *facts) checkQuota(r *findingList, m *member) {
+	if left := m.metrics.quotaLeft; left.above(0) && left.below(forecast.Horizon) {
+		r.add("quota-filling", m, "time", left.value)
+	}
+	if !f.nearQuota(m) {
+		return
+	}
+	advice, used, quota := "", m.liveBytes(), m.status.DbSizeQuota
+	if m.metrics.read && !m.metrics.liveBytes.known {
+		advice = adviceQuotaOfEtcd
+	}
+	r.addAdvised("near-quota", advice, m, "used", size(used), "quota", size(quota),
+		"share", fmt.Sprintf("%.0f%%", 100*float64(used)/float64(quota)))
+}
+
+// checkHistory reports a large history of a member without automatic compaction.
+func (f *facts) checkHistory(r *findingList, m *member) {
+	told, history := &m.metrics, m.status.DbSizeInUse-m.liveBytes()
+	room := told.freeBytes.or(0) - told.setAside.or(0) - told.reserve.or(0)
+	if room > 0 && history > m.liveBytes() && float64(history) > f.limits.HistoryShare*float64(room+history) {
+		r.add("history-fills-disk", m, "history", size(history), "free", size(told.freeBytes.value))
+	}
+	if told.compacted.known && told.revision.above(told.compacted.value+f.limits.Revisions) {
+		r.add("no-compaction", m, "revisions", told.revision.value-told.compacted.value)
+	}
+}
+
+// sizeAtLeast rounds a size up.
+func sizeAtLeast(bytes int64) size {
 	_, enough := roundFigures(bytes)
-	return shell.Size(enough)
+	return size(enough)
 }
 
-const adviceRoomToReclaim = "Free {room} on the member's disk, or enlarge it. " +
-	"The member needs that room to remove compacted data, and then does so by itself."
-
-// missingRoom returns how much disk space the member lacks to free its garbage, rounded up. It is empty if none.
-func (m *endpointState) missingRoom() string {
-	missing := int64(m.metrics.value("holdfast_reclaim_missing_bytes"))
-	if missing <= 0 {
-		return ""
+// roundFigures rounds n down and up to two significant digits, which shell.Size prints exactly.
+func roundFigures(n int64) (down, up int64) {
+	unit := int64(1)
+	for n/unit >= 100 {
+		unit *= 10
 	}
-	return sizeAtLeast(missing)
+	return n / unit * unit, (n + unit - 1) / unit * unit
 }
 
-// checkReclaiming reports a member that cannot free its garbage.
-func (f *facts) checkReclaiming(r *findingList, m *endpointState) {
-	if room := m.missingRoom(); room != "" {
-		r.add("reclaim-blocked", "endpoint", m.endpoint, "room", room)
-	}
-}
-
-// checkForecast reports space that will run out. Once it has, other findings say so.
-func (f *facts) checkForecast(r *findingList, m *endpointState) {
-	for _, limit := range []string{"disk", "quota"} {
-		if limit == "quota" && f.observes(m.id) {
-			continue // it has none
-		}
-		if left, ends := m.timeLeft(limit); ends && left > 0 && !m.hasNoSpaceAlarm() {
-			r.add(limit+"-filling", "endpoint", m.endpoint, "time", formatDuration(left))
-		}
-	}
+// nearQuota reports whether a member uses most of its quota. A negative one means that there is none.
+func (f *facts) nearQuota(m *member) bool {
+	quota := m.status.DbSizeQuota
+	return quota > 0 && float64(m.liveBytes()) > f.limits.QuotaShare*float64(quota)
 }
 
 // shortOfQuota reports whether a member is near its quota, or expects to reach it.
-func (f *facts) shortOfQuota(m *endpointState) bool {
-	_, ends := m.timeLeft("quota")
-	quota := m.status.DbSizeQuota
-	return ends || quota > 0 && float64(m.liveBytes()) > f.limits.QuotaShare*float64(quota)
+func (f *facts) shortOfQuota(m *member) bool {
+	return m.metrics.quotaLeft.below(forecast.Horizon) || f.nearQuota(m)
 }
 
-func (f *facts) shortOfSpace(m *endpointState) bool {
-	_, ends := m.timeLeft("disk")
-	return ends || m.hasNoSpaceAlarm() || f.shortOfQuota(m)
+func (f *facts) shortOfSpace(m *member) bool {
+	alarmed := slices.ContainsFunc(m.alarms, func(a *pb.AlarmMember) bool { return a.Alarm == pb.AlarmType_NOSPACE })
+	return alarmed || m.metrics.diskLeft.below(forecast.Horizon) || f.shortOfQuota(m)
 }
 
 // askGrowth asks which keys grow, if a member is short of space. etcd and older releases cannot tell.
@@ -139,7 +141,7 @@ func (f *facts) askGrowth(ctx context.Context, o *Options) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, o.Timeout)
 	defer cancel()
-	client := holdfastpb.NewOverviewClient(members[0].client.ActiveConnection())
+	client := holdfastpb.NewOverviewClient(members[0].probe.client.ActiveConnection())
 	answer, err := client.Get(ctx, &holdfastpb.OverviewRequest{OnlyGrowth: true})
 	if err != nil {
 		return
@@ -156,10 +158,3 @@ func (f *facts) askGrowth(ctx context.Context, o *Options) {
 
 // minGrowth is the number of bytes up to which the growth of a prefix is not reported.
 const minGrowth = 64 << 10
-
-// checkGrowth reports what askGrowth has found.
-func (f *facts) checkGrowth(r *findingList) {
-	if f.growth != nil {
-		r.add("growing-prefix", "prefix", string(f.growth.Name), "size", shell.Size(f.growth.Bytes))
-	}
-}

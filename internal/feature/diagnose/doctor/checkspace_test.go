@@ -5,9 +5,6 @@ import (
 	"strings"
 	"testing"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	clientv3 "go.etcd.io/etcd/client/v3"
-
 	"holdfast/internal/holdfastpb"
 )
 
@@ -16,7 +13,6 @@ func TestSpaceForecast(t *testing.T) {
 	t.Parallel()
 	c := model{{id: 1, running: true, index: 10}}
 	o := c.overview(c[0])
-	endpoint := o.Members[0].Member.ClientUrls[0]
 	findings := func(disk, quota string) []Finding {
 		o.Members[0].Metrics = `holdfast_space_left_seconds{limit="disk"} ` + disk + "\n" +
 			`holdfast_space_left_seconds{limit="quota"} ` + quota + "\n"
@@ -24,20 +20,19 @@ func TestSpaceForecast(t *testing.T) {
 	}
 	absent(t, findings("86400", "86400"), "disk-filling", "quota-filling")
 	expect(t, findings("600", "86400"), "disk-filling",
-		"At its current rate, the disk of "+endpoint+" is full in about 10 minutes.")
+		"At its current rate, the disk of m1 is full in about 10 minutes.")
 	expect(t, findings("86400", "7200"), "quota-filling",
-		"At its current rate, the member at "+endpoint+" reaches its quota in about 2.0 hours.")
+		"At its current rate, the member m1 reaches its quota in about 2.0 hours.")
 }
 
 // The prefix that a member has named is a finding.
 func TestGrowingPrefix(t *testing.T) {
 	t.Parallel()
-	f, r := &facts{}, &findingList{}
-	f.checkGrowth(r)
-	absent(t, r.findings, "growing-prefix")
+	f := factsOf(answered("a", 1, ""))
+	absent(t, summarize(f).Findings, "growing-prefix")
 	f.growth = &holdfastpb.KeyGrowth{Name: []byte("/leak/"), Bytes: 30_000_000}
-	f.checkGrowth(r)
-	expect(t, r.findings, "growing-prefix", "Space is short, and /leak/ has recently grown most: by about 30 MB.")
+	expect(t, summarize(f).Findings, "growing-prefix",
+		"Space is short, and /leak/ has recently grown most: by about 30 MB.")
 }
 
 // A leak also makes a cluster slow. The warnings about that must not push the forecast off the screen of "status".
@@ -45,9 +40,9 @@ func TestForecastIsTheFirstWarning(t *testing.T) {
 	t.Parallel()
 	r := &findingList{}
 	for _, id := range []string{"election-too-short", "slow-apply", "many-leases", "quota-filling"} {
-		r.findings = append(r.findings, Finding{ID: id, Severity: Warning})
+		r.add(id, nil)
 	}
-	if first := r.sorted()[0].ID; first != "quota-filling" {
+	if first := conditions[r.shown()[0].row].id; first != "quota-filling" {
 		t.Errorf("the first warning is %s", first)
 	}
 }
@@ -61,7 +56,7 @@ func TestMissingRoom(t *testing.T) {
 	absent(t, Summarize(o, nil).Findings, "reclaim-blocked")
 	o.Members[0].Metrics = "holdfast_reclaim_missing_bytes 7310000\n"
 	expect(t, Summarize(o, nil).Findings, "reclaim-blocked",
-		"The member at "+o.Members[0].Member.ClientUrls[0]+" needs 7.4 MB more disk space to remove compacted data.")
+		"The member m1 needs 7.4 MB more disk space to remove compacted data.")
 }
 
 // A disk without the room for deletions is a finding, and so are the leases that wait for that room.
@@ -96,13 +91,11 @@ holdfast_live_bytes 1e6
 		{`holdfast_space_lacking{cause="disk"} 1` + "\nholdfast_space_uncovered_bytes 7.12e6\n" +
 			"holdfast_space_set_aside_bytes 9e6", "until you free 7.2 MB", "did not fit"},
 	} {
-		status := &clientv3.StatusResponse{Header: &pb.ResponseHeader{MemberId: 1, Revision: 7}, DbSize: 2e6}
-		status.DbSizeQuota = 2e6
-		m := &endpointState{status: status, metrics: parseMetrics(common + c.metrics)}
-		m.id = 1
-		r := &findingList{}
-		(&facts{endpoints: []*endpointState{m}}).addNoSpace(r, 1)
-		if got := fmt.Sprint(r.findings); !strings.Contains(got, c.want) || strings.Contains(got, c.unwanted) {
+		p := answered("a", 1, common+c.metrics)
+		p.status.Header.Revision, p.status.DbSize, p.status.DbSizeQuota = 7, 2e6, 2e6
+		f, r := factsOf(p), &findingList{}
+		f.addNoSpace(r, f.member(1))
+		if got := fmt.Sprint(inWords(r)); !strings.Contains(got, c.want) || strings.Contains(got, c.unwanted) {
 			t.Errorf("for %q: %s", c.metrics, got)
 		}
 	}

@@ -73,7 +73,7 @@ func TestTwoMembersAndThenOne(t *testing.T) {
 	})
 	expect(t, found, "election-too-short", "The election timeout of "+a.client+" is 500ms, but a round trip to a peer takes 102µs: this causes needless elections.")
 
-	leader := func() (m *member, other uint64) {
+	leader := func() (m *process, other uint64) {
 		s, err := connect(t, a.client).Status(within(t), a.client)
 		if err != nil {
 			t.Fatal(err)
@@ -107,7 +107,8 @@ func TestTwoMembersAndThenOne(t *testing.T) {
 	found = eventually(t, "no-leader", "The member at "+a.client+" has no leader. The endpoint belongs to m1.",
 		func() []Finding { return examine(t, nil, a.client) })
 	expect(t, found, "no-quorum", "Only 1 of 2 voting members answer, and 2 are needed: nothing can be written, and only serializable reads are answered.")
-	expect(t, found, "member-silent", "The member at "+b.client+" does not answer: dial tcp "+hostOf(t, b.client)+": connect: connection refused.")
+	expect(t, found, "member-silent", "The member at "+b.client+" does not answer: dial tcp "+hostOf(t, b.client)+
+		": connect: connection refused. The endpoint belongs to m2.")
 	if found[0].Severity != Error || found[0].ID != "no-quorum" {
 		t.Errorf("the worst is not first: %+v", found[0])
 	}
@@ -146,7 +147,7 @@ func TestLearnerThatIsReady(t *testing.T) {
 func TestTwoClusters(t *testing.T) {
 	t.Parallel()
 	a, b := single(t, "--initial-cluster-token=a"), single(t, "--initial-cluster-token=b")
-	id := func(m *member) string {
+	id := func(m *process) string {
 		s, err := connect(t, m.client).Status(within(t), m.client)
 		if err != nil {
 			t.Fatal(err)

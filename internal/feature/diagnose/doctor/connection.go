@@ -11,7 +11,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"slices"
 	"strings"
 	"time"
 
@@ -34,89 +33,78 @@ func Connection(ctx context.Context, o Options) (found *Finding, permanent bool)
 	if err != nil {
 		return nil, false
 	}
-	cluster := &facts{now: time.Now()}
-	for _, endpoint := range o.Spec.Endpoints {
-		cluster.endpoints = append(cluster.endpoints, &endpointState{address: address{endpoint: endpoint}})
-	}
-	parallel.Each(cluster.endpoints, func(_ int, m *endpointState) {
-		if m.probe(ctx, &o, config.TLS) {
-			m.scrape(ctx, &o, config.TLS) // its /metrics say whether it has a leader
+	probes := probesOf(o.Spec.Endpoints)
+	parallel.Each(probes, func(_ int, p *probe) {
+		if p.connect(ctx, &o, config.TLS) {
+			p.scrape(ctx, &o, config.TLS) // its /metrics say whether it has a leader
 		}
 	})
-	causes := &findingList{connectionFlags: o.ConnectionFlags}
+	c, causes := assemble(probes), &findingList{}
 	permanent = true
-	for _, m := range cluster.endpoints {
-		m.addMismatches(causes)
-		permanent = permanent && len(m.mismatches) > 0
+	for _, p := range probes {
+		p.addMismatches(causes, c.behind[p])
+		permanent = permanent && len(p.mismatches) > 0
+		if p.leaderless() && !c.hasQuorum() {
+			causes.add("no-leader", c.behind[p])
+		}
 	}
-	if i := slices.IndexFunc(cluster.endpoints, (*endpointState).leaderless); i >= 0 && !cluster.hasQuorum() {
-		causes.add("no-leader", "endpoint", cluster.endpoints[i].endpoint)
+	if all := (renderer{connectionFlags: o.ConnectionFlags}).writeAll(causes); all != nil {
+		return &all[0].Finding, permanent
 	}
-	if len(causes.findings) == 0 {
-		return nil, false
-	}
-	return &causes.sorted()[0], permanent
+	return nil, false
 }
 
 // mismatch is a reason why the settings of a client do not fit an endpoint. It has the arguments of addAdvised.
 type mismatch struct {
 	id, advice string
-	pairs      []string
+	args       []any
 }
 
-func (m *endpointState) mismatch(id, advice string, pairs ...string) {
-	m.mismatches = append(m.mismatches, mismatch{id, advice, append(pairs, "endpoint", m.endpoint, "address", m.host)})
+func (p *probe) mismatch(id, advice string, args ...any) {
+	p.mismatches = append(p.mismatches, mismatch{id, advice, append(args, "endpoint", p, "address", p.host)})
 }
 
-func (m *endpointState) addMismatches(r *findingList) {
-	for _, one := range m.mismatches {
-		r.addAdvised(one.id, one.advice, one.pairs...)
+func (p *probe) addMismatches(r *findingList, behind *member) {
+	for _, one := range p.mismatches {
+		r.addAdvised(one.id, one.advice, behind, one.args...)
 	}
 }
 
-// The advice for a member whose certificate is from a secret.
-const (
-	adviceSecret = "On a member, pass the cluster's secret with --secret-file. Elsewhere, pass the files of holdfast certificate issue " +
-		"with --cacert, --cert and --key."
-	adviceOtherSecret = "The secret has been changed, or this is another cluster. Pass a member's current secret file with --secret-file, " +
-		"or get new files for --cacert, --cert and --key from holdfast certificate issue."
-)
-
-// probe connects as a client with the TLS settings c would (nil for none), and reports whether that client can use the endpoint.
-// If not, it sets m.err for an endpoint that does not answer, or adds to m.mismatches what does not fit: TLS on one side only, a
+// connect connects as a client with the TLS settings c would (nil for none), and reports whether that client can use the endpoint.
+// If not, it sets p.err for an endpoint that does not answer, or adds to p.mismatches what does not fit: TLS on one side only, a
 // certificate, or a peer port.
-func (m *endpointState) probe(ctx context.Context, o *Options, c *tls.Config) bool {
-	if m.address, m.err = parseEndpoint(m.endpoint, c != nil); m.err != nil {
+func (p *probe) connect(ctx context.Context, o *Options, c *tls.Config) bool {
+	if p.address, p.err = parseEndpoint(p.endpoint, c != nil); p.err != nil {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(ctx, m.reachTimeout(o))
+	ctx, cancel := context.WithTimeout(ctx, p.reachTimeout(o))
 	defer cancel()
 	c = cmp.Or(c, &tls.Config{})
-	g := m.greet(ctx, c, m.secure)
-	m.stalled = g.connected && ctx.Err() != nil
+	g := p.greet(ctx, c, p.secure)
+	p.stalled = g.connected && ctx.Err() != nil
 	_, answeredWithoutTLS := errors.AsType[tls.RecordHeaderError](g.err)
 	switch {
 	case !g.connected:
-		m.err = g.err
-	case m.secure && answeredWithoutTLS:
-		m.mismatch("plain-expected", "")
-	case m.secure && len(g.certificates) == 0:
-		m.err = g.err
-	case m.secure:
-		m.certificates, m.requestsCertificate = g.certificates, g.request != nil
-		if m.checkServer(g.certificates, c); len(m.mismatches) == 0 && isAlert(g.err) && g.request != nil {
-			m.explainRefusal(g)
+		p.err = g.err
+	case p.secure && answeredWithoutTLS:
+		p.mismatch("plain-expected", "")
+	case p.secure && len(g.certificates) == 0:
+		p.err = g.err
+	case p.secure:
+		p.certificates, p.requestsCertificate = g.certificates, g.request != nil
+		if p.checkServer(g.certificates, c); len(p.mismatches) == 0 && isAlert(g.err) && g.request != nil {
+			p.explainRefusal(g)
 		}
 	case g.err != nil: // some endpoints serve clients with and without TLS at one port
-		if g = m.greet(ctx, c, true); len(g.certificates) > 0 {
-			m.mismatch("tls-expected", g.adviceForSecret())
+		if g = p.greet(ctx, c, true); len(g.certificates) > 0 {
+			p.mismatch("tls-expected", g.adviceForSecret())
 		}
 	}
-	if g.peerPort || len(m.mismatches) > 0 && strings.HasSuffix(m.host, ":2380") && g.request != nil {
-		m.mismatches = nil
-		m.mismatch("peer-port", "")
+	if g.peerPort || len(p.mismatches) > 0 && strings.HasSuffix(p.host, ":2380") && g.request != nil {
+		p.mismatches = nil
+		p.mismatch("peer-port", "")
 	}
-	return m.err == nil && len(m.mismatches) == 0
+	return p.err == nil && len(p.mismatches) == 0
 }
 
 // greeting is what a connection with one request has shown of an endpoint.
@@ -132,8 +120,8 @@ type greeting struct {
 // greet opens one connection, with TLS if secure is set, and returns what the handshake and one HTTP request have shown. The
 // request is for /members, whose answer identifies a peer port. It accepts any certificate, so that the caller can examine it,
 // and therefore sends no password.
-func (m *endpointState) greet(ctx context.Context, c *tls.Config, secure bool) (g greeting) {
-	raw, err := m.dial(ctx)
+func (p *probe) greet(ctx context.Context, c *tls.Config, secure bool) (g greeting) {
+	raw, err := p.dial(ctx)
 	if err != nil {
 		return greeting{err: err}
 	}
@@ -141,7 +129,7 @@ func (m *endpointState) greet(ctx context.Context, c *tls.Config, secure bool) (
 	defer context.AfterFunc(ctx, func() { _ = raw.SetDeadline(time.Now()) })()
 	conn := raw
 	if g.connected = true; secure {
-		own := &tls.Config{InsecureSkipVerify: true, ServerName: m.serverName(c), NextProtos: []string{"http/1.1"}}
+		own := &tls.Config{InsecureSkipVerify: true, ServerName: p.serverName(c), NextProtos: []string{"http/1.1"}}
 		own.GetClientCertificate = func(request *tls.CertificateRequestInfo) (_ *tls.Certificate, err error) {
 			if g.request, g.shown = request, &(tls.Certificate{}); c.GetClientCertificate != nil {
 				g.shown, err = c.GetClientCertificate(request)
@@ -175,10 +163,10 @@ func (g *greeting) adviceForSecret() string {
 	return adviceSecret
 }
 
-// checkServer verifies the endpoint's certificate chain as a client with the TLS settings c would. It adds to m.mismatches every
+// checkServer verifies the endpoint's certificate chain as a client with the TLS settings c would. It adds to p.mismatches every
 // reason for a refusal: the validity period, the issuer, the host name. For a certificate that was derived from a --secret-file
 // the advice differs.
-func (m *endpointState) checkServer(certificates []*x509.Certificate, c *tls.Config) {
+func (p *probe) checkServer(certificates []*x509.Certificate, c *tls.Config) {
 	if c.InsecureSkipVerify {
 		return
 	}
@@ -188,10 +176,10 @@ func (m *endpointState) checkServer(certificates []*x509.Certificate, c *tls.Con
 	now := o.CurrentTime
 	switch {
 	case o.CurrentTime.Before(leaf.NotBefore):
-		m.mismatch("certificate-not-begun", "", "date", formatDate(leaf.NotBefore))
+		p.mismatch("certificate-not-begun", "", "date", leaf.NotBefore)
 		o.CurrentTime = leaf.NotBefore
 	case o.CurrentTime.After(leaf.NotAfter):
-		m.mismatch("certificate-ended", adviceForExpired("", secret != ""), "date", formatDate(leaf.NotAfter))
+		p.mismatch("certificate-ended", adviceForExpired("", secret != ""), "date", leaf.NotAfter)
 		o.CurrentTime = leaf.NotAfter
 	}
 	for _, other := range certificates[1:] {
@@ -204,26 +192,26 @@ func (m *endpointState) checkServer(certificates []*x509.Certificate, c *tls.Con
 	_, unknown := errors.AsType[x509.UnknownAuthorityError](err)
 	switch {
 	case unknown && secret != "" && c.RootCAs == nil:
-		m.mismatch("certificate-untrusted", adviceSecret, "issuer", "the secret "+secret)
+		p.mismatch("certificate-untrusted", adviceSecret, "issuer", "the secret "+secret)
 	case unknown && secret != "":
-		m.mismatch("certificate-untrusted", adviceOtherSecret, "issuer", "the secret "+secret)
+		p.mismatch("certificate-untrusted", adviceOtherSecret, "issuer", "the secret "+secret)
 	case unknown:
-		m.mismatch("certificate-untrusted", "", "issuer", issuerOf(leaf))
+		p.mismatch("certificate-untrusted", "", "issuer", issuerOf(leaf))
 	case err != nil && o.CurrentTime.Equal(now): // at another time its issuer may not be valid, which says nothing
-		m.mismatch("certificate-invalid", "", "cause", err.Error())
+		p.mismatch("certificate-invalid", "", "cause", err.Error())
 	}
-	if host := m.serverName(c); leaf.VerifyHostname(host) != nil {
+	if host := p.serverName(c); leaf.VerifyHostname(host) != nil {
 		names := tlsconf.HostsOf(leaf)
-		m.mismatch("certificate-names", "", "host", host, "names", cmp.Or(strings.Join(names, ", "), "no name at all"))
+		p.mismatch("certificate-names", "", "host", host, "names", cmp.Or(strings.Join(names, ", "), "no name at all"))
 	}
 }
 
 // explainRefusal records why the endpoint has ended the handshake after it had asked for a certificate. The alert of TLS
 // says little, so the certificate is examined here.
-func (m *endpointState) explainRefusal(g greeting) {
+func (p *probe) explainRefusal(g greeting) {
 	leaf := g.shown.Leaf
 	if leaf == nil {
-		m.mismatch("certificate-asked", g.adviceForSecret())
+		p.mismatch("certificate-asked", g.adviceForSecret())
 		return
 	}
 	now, secret := time.Now(), tlsconf.SecretOf(leaf)
@@ -241,7 +229,7 @@ func (m *endpointState) explainRefusal(g greeting) {
 	case secret != "":
 		advice, cause = "Get a new one from holdfast certificate issue, or pass a member's current secret file with --secret-file.", "it is revoked"
 	}
-	m.mismatch("certificate-refused", advice, "cause", cause)
+	p.mismatch("certificate-refused", advice, "cause", cause)
 }
 
 func issuerOf(c *x509.Certificate) string { return cmp.Or(c.Issuer.CommonName, c.Issuer.String()) }
@@ -253,19 +241,20 @@ func isAlert(err error) bool {
 }
 
 // whySilent returns why an endpoint has not answered every question.
-func (m *endpointState) whySilent() error {
+func (p *probe) whySilent() error {
 	r := &findingList{}
-	if m.addMismatches(r); len(r.findings) > 0 {
-		return fmt.Errorf("%s %s", r.findings[0].Sentence, r.findings[0].Advice)
+	p.addMismatches(r, nil)
+	if all := (renderer{}).writeAll(r); all != nil {
+		return fmt.Errorf("%s %s", all[0].Sentence, all[0].Advice)
 	}
-	return cmp.Or(m.err, m.loginErr, m.metricsErr, errors.New(`it refuses this client; "holdfast doctor" says why`))
+	return cmp.Or(p.err, p.loginErr, p.metricsErr, errors.New(`it refuses this client; "holdfast doctor" says why`))
 }
 
 // silenceError returns an error with a text, and with the reason of each endpoint.
 func (f *facts) silenceError(text string) error {
 	err := errors.New(text)
-	for _, m := range f.endpoints {
-		err = errors.Join(err, fmt.Errorf("%s: %w", m.endpoint, m.whySilent()))
+	for _, p := range f.probes {
+		err = errors.Join(err, fmt.Errorf("%s: %w", p.endpoint, p.whySilent()))
 	}
 	return err
 }

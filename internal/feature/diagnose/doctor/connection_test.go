@@ -21,7 +21,7 @@ import (
 )
 
 // secure starts a member with a certificate, and returns the configuration for clients.
-func secure(t *testing.T, leaf servertest.Leaf, flags ...string) (m *member, spec clientv3.ConfigSpec) {
+func secure(t *testing.T, leaf servertest.Leaf, flags ...string) (m *process, spec clientv3.ConfigSpec) {
 	t.Helper()
 	authority := servertest.NewAuthority(t)
 	dir := t.TempDir()
@@ -147,7 +147,7 @@ func shakeHands(conn net.Conn) {
 func TestConnection(t *testing.T) {
 	dir := t.TempDir()
 	write := func(name string, content []byte) string { return servertest.WriteFile(t, dir, name, content) }
-	start := func(scheme string, flags ...string) *member {
+	start := func(scheme string, flags ...string) *process {
 		m := prepare(t, "one")
 		m.client, m.peer = scheme+strings.TrimPrefix(m.client, "http"), scheme+strings.TrimPrefix(m.peer, "http")
 		if err := m.start(t, flags...); err != nil {
@@ -230,12 +230,12 @@ func TestConnection(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	m := &endpointState{}
+	m := &probe{}
 	m.address, _ = parseEndpoint(outside.client, true)
 	m.scrape(within(t), &Options{Timeout: time.Minute}, config.TLS)
 	leaf, _ := servertest.CertificateIn(t, own.Cert)
 	for _, use := range []string{"client", "peer"} {
-		if end, _ := m.metrics.get("holdfast_member_certificate_end_seconds", "use", use); int64(end) != leaf.NotAfter.Unix() {
+		if end := m.metrics.certificateEnds[use]; end != leaf.NotAfter.Unix() {
 			t.Errorf("the metric of the %s certificate is %v: %v", use, end, m.metricsErr)
 		}
 	}

@@ -15,7 +15,6 @@ import (
 	"holdfast/internal/cluster/survey"
 	"holdfast/internal/lib/crypt"
 	"holdfast/internal/lib/directory"
-	"holdfast/internal/lib/shell"
 	"holdfast/internal/state/auth"
 	"holdfast/internal/state/lease"
 	"holdfast/internal/state/machine"
@@ -44,8 +43,8 @@ type directoryCheck struct {
 }
 
 // add adds a finding. A directory that cannot be opened does not tell the name of its member, which remedies need.
-func (d *directoryCheck) add(id string, pairs ...string) {
-	d.findingList.add(id, append(pairs, "member", "MEMBER")...)
+func (d *directoryCheck) add(id string, args ...any) {
+	d.findingList.add(id, nil, append(args, "member", "MEMBER")...)
 }
 
 // Directory examines the data directory of a stopped member, and reads every block of its log and
@@ -57,7 +56,7 @@ func Directory(ctx context.Context, path string, o DirectoryOptions) ([]Finding,
 	o.Limits = cmp.Or(o.Limits, DefaultLimits())
 	d := &directoryCheck{DirectoryOptions: o, ctx: ctx, path: path}
 	d.run()
-	return d.sorted(), ctx.Err()
+	return findingsOf(renderer{}.writeAll(&d.findingList)), ctx.Err()
 }
 
 // run opens the data directory read-only, and checks its layout, marker files, log and store.
@@ -140,7 +139,7 @@ func (d *directoryCheck) checkStart(dir *datadir.Dir) {
 	if plan, err := dir.RecoveryPlan(); err != nil {
 		d.addError(err)
 	} else if plan.ID != 0 {
-		d.add("recovery-planned", "path", d.path, "revision", fmt.Sprint(plan.From))
+		d.add("recovery-planned", "path", d.path, "revision", plan.From)
 	}
 	s := survey.Settings{URLs: facts.Refusal.URLs, Peers: facts.Witnesses, Force: facts.Refusal.URLs != nil}
 	if v := survey.Decide(facts, s, nil); v.Action == survey.Refuse {
@@ -156,7 +155,7 @@ func (d *directoryCheck) checkMetadata(mode os.FileMode) {
 	if usage, err := directory.Usage(d.FS, d.path); err != nil && !errors.Is(err, vfs.ErrUnsupported) {
 		d.addError(err)
 	} else if err == nil && usage.AvailBytes < uint64(d.Limits.freeBytes(usage.TotalBytes)) {
-		d.add("directory-disk-full", "path", d.path, "free", shell.Size(int64(usage.AvailBytes)))
+		d.add("directory-disk-full", "path", d.path, "free", size(usage.AvailBytes))
 	}
 	if d.Owner == nil {
 		return
@@ -183,7 +182,7 @@ func (d *directoryCheck) checkOwners(path string, user uint32, depth int) (found
 			continue
 		}
 		if owner, err := d.Owner(inside); err == nil && owner != user {
-			d.add("wrong-owner", "path", inside, "owner", fmt.Sprint(owner), "user", fmt.Sprint(user))
+			d.add("wrong-owner", "path", inside, "owner", owner, "user", user)
 			return true
 		}
 		if info, err := d.FS.Stat(inside); err == nil && info.IsDir() && d.checkOwners(inside, user, depth+1) {
@@ -210,7 +209,7 @@ func (d *directoryCheck) addError(err error) {
 	case errors.Is(err, datadir.ErrNewerFormat):
 		d.add("newer-format", "path", d.path, "cause", strings.TrimSuffix(err.Error(), "."))
 	case isDamage:
-		d.add("file-damaged", "file", damaged.File, "offset", fmt.Sprint(damaged.Offset), "what", damaged.What)
+		d.add("file-damaged", "file", damaged.File, "offset", damaged.Offset, "what", damaged.What)
 	case errors.Is(err, datadir.ErrUnpaired):
 		d.addUnpaired(err)
 	default:
@@ -226,7 +225,7 @@ func (d *directoryCheck) addUnpaired(err error) {
 	hasStore := slices.ContainsFunc(names, isStore)
 	switch {
 	case errors.Is(err, datadir.ErrAmbiguous):
-		d.addAdvised("directory-incomplete", "No file is lost.", "path", d.path, "cause", err.Error())
+		d.addAdvised("directory-incomplete", adviceNothingLost, nil, "path", d.path, "cause", err.Error())
 	case hasStore && !hasLog && !slices.Contains(names, "WALDIR"):
 		d.add("store-without-log", "path", d.path)
 	case hasLog && !hasStore:

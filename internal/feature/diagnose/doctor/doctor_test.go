@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
@@ -30,8 +31,8 @@ func TestMain(m *testing.M) {
 		return strings.HasPrefix(a, "-test.run=") || strings.HasPrefix(a, "-test.fuzz=") || strings.HasPrefix(a, "-test.list=")
 	}) {
 		for _, c := range conditions {
-			if _, ok := provoked.Load(c.ID); !ok {
-				fmt.Fprintf(os.Stderr, "no test has provoked the condition %s\n", c.ID)
+			if _, ok := provoked.Load(c.id); !ok {
+				fmt.Fprintf(os.Stderr, "no test has provoked the condition %s\n", c.id)
 				code = 1
 			}
 		}
@@ -52,7 +53,7 @@ func within(t testing.TB) context.Context {
 func expect(t testing.TB, findings []Finding, id, sentence string) {
 	t.Helper()
 	provoked.Store(id, true)
-	if i := slices.IndexFunc(conditions, func(c Condition) bool { return c.ID == id }); i < 0 {
+	if i := slices.IndexFunc(conditions, func(c condition) bool { return c.id == id }); i < 0 {
 		t.Fatalf("there is no condition %s", id)
 	}
 	for _, f := range findings {
@@ -74,6 +75,30 @@ func absent(t testing.TB, findings []Finding, ids ...string) {
 			t.Errorf("unexpected %s: %s", f.ID, f.Sentence)
 		}
 	}
+}
+
+// inWords returns the findings of a list as commands print them.
+func inWords(r *findingList) []Finding { return findingsOf(renderer{}.writeAll(r)) }
+
+// factsOf returns the facts of probes.
+func factsOf(probes ...*probe) *facts {
+	return &facts{cluster: assemble(probes), limits: DefaultLimits(), now: time.Now()}
+}
+
+// answered returns the probe of a member that has given its status and these metrics, and that knows a leader.
+func answered(endpoint string, id uint64, metrics string) *probe {
+	status := &clientv3.StatusResponse{Header: &pb.ResponseHeader{MemberId: id}, Leader: 1}
+	return &probe{address: address{endpoint: endpoint},
+		state: state{status: status, metrics: readMetrics(parseMetrics(metrics))}}
+}
+
+// findingsFor returns the findings about members with these metrics. Their endpoints are a, b and so on.
+func findingsFor(metrics ...string) []Finding {
+	var probes []*probe
+	for i, text := range metrics {
+		probes = append(probes, answered(string(rune('a'+i)), uint64(i+1), text))
+	}
+	return summarize(factsOf(probes...)).Findings
 }
 
 // examine examines a cluster. change may adapt the limits.
@@ -112,18 +137,18 @@ func eventually(t testing.TB, id, sentence string, look func() []Finding) []Find
 // StartMember starts a member in the test's process. The external tests set it, because the package holdfast imports this one.
 var StartMember func(context.Context, config.Config) (io.Closer, error)
 
-// member is a member in the test's process.
-type member struct {
+// process is a member in the test's process.
+type process struct {
 	io.Closer
 	name, client, peer, dir string
 }
 
 // prepare chooses the addresses of a member.
-func prepare(t testing.TB, name string) *member {
-	return &member{name: name, client: "http://" + servertest.FreeAddress(t), peer: "http://" + servertest.FreeAddress(t), dir: filepath.Join(t.TempDir(), name)}
+func prepare(t testing.TB, name string) *process {
+	return &process{name: name, client: "http://" + servertest.FreeAddress(t), peer: "http://" + servertest.FreeAddress(t), dir: filepath.Join(t.TempDir(), name)}
 }
 
-func (m *member) start(t testing.TB, flags ...string) error {
+func (m *process) start(t testing.TB, flags ...string) error {
 	t.Helper()
 	c, _, err := config.Parse("holdfast", append([]string{"--name=" + m.name, "--data-dir=" + m.dir,
 		"--listen-client-urls=" + m.client, "--advertise-client-urls=" + m.client, "--listen-peer-urls=" + m.peer, "--initial-advertise-peer-urls=" + m.peer,
@@ -138,7 +163,7 @@ func (m *member) start(t testing.TB, flags ...string) error {
 }
 
 // single starts a cluster of one member.
-func single(t testing.TB, flags ...string) *member {
+func single(t testing.TB, flags ...string) *process {
 	t.Helper()
 	m := prepare(t, "one")
 	if err := m.start(t, flags...); err != nil {
@@ -148,7 +173,7 @@ func single(t testing.TB, flags ...string) *member {
 }
 
 // together starts a cluster of several members.
-func together(t testing.TB, n int, flags ...string) (all []*member) {
+func together(t testing.TB, n int, flags ...string) (all []*process) {
 	t.Helper()
 	var initial []string
 	for i := range n {

@@ -20,6 +20,7 @@ The doctor changes nothing. It prints each problem and what to do about it, the 
 cluster with an error it begins with the verdict of [holdfast status](../operations/troubleshooting.md), and like that
 command it works without a quorum.
 ` + "`--write-out=table`" + ` prints the same as a table, and ` + "`--write-out=json`" + ` for programs.
+There, a finding about one member has that member's id in ` + "`member`" + `, and its name in ` + "`memberName`" + `.
 
 | exit code | |
 |---|---|
@@ -46,7 +47,7 @@ func document() string {
 	fmt.Fprintf(&b, preface, DefaultLimits().ScanBytes>>20)
 	for _, part := range []struct {
 		title string
-		list  []Condition
+		list  []condition
 	}{
 		{"The cluster", clusterConditions},
 		{"Connections to a member", connectionConditions},
@@ -59,11 +60,11 @@ func document() string {
 	} {
 		fmt.Fprintf(&b, "\n## %s\n\n| id | message |\n|---|---|\n", part.title)
 		for _, c := range part.list {
-			id := "[`" + c.ID + "`](../" + Section(c.ID) + ")"
-			if c.Severity == Error {
+			id := "[`" + c.id + "`](../" + Section(c.id) + ")"
+			if c.severity == Error {
 				id = "**" + id + "**"
 			}
-			fmt.Fprintf(&b, "| %s | %s |\n", id, escapeCell(c.Sentence))
+			fmt.Fprintf(&b, "| %s | %s |\n", id, escapeCell(c.sentence))
 		}
 	}
 	return b.String()

@@ -6,14 +6,13 @@ import (
 	"time"
 
 	"holdfast/internal/cluster/health"
-	"holdfast/internal/lib/ident"
 )
 
 // describeFarLeader names a leader that reaches a majority clearly later than another voter would, and the remedy. It
 // is empty otherwise. A far leader is no finding, because the operator may want it near the clients.
 func (f *facts) describeFarLeader() string {
-	voters := slices.DeleteFunc(slices.Clone(f.responding()), func(m *endpointState) bool { return m.status.IsLearner })
-	var leader, nearest *endpointState
+	voters := filter(f.responding(), func(m *member) bool { return !m.status.IsLearner })
+	var leader, nearest *member
 	var leaderTrip, nearestTrip time.Duration
 	for _, m := range voters {
 		switch trip := f.majorityRoundTrip(m, voters); {
@@ -26,18 +25,17 @@ func (f *facts) describeFarLeader() string {
 	if leader == nil || !health.ClearlyNearer(nearestTrip, leaderTrip) {
 		return ""
 	}
-	return fmt.Sprintf("%s needs %s to reach a majority, and %s only %s; %s", f.nameAt(leader),
-		formatDuration(leaderTrip), f.nameAt(nearest), formatDuration(nearestTrip), f.priorityAdvice(leader, nearest))
+	return fmt.Sprintf("%s needs %s to reach a majority, and %s only %s; %s", leader.label(),
+		formatDuration(leaderTrip), nearest.label(), formatDuration(nearestTrip), priorityAdvice(leader, nearest))
 }
 
 // majorityRoundTrip returns the round trip in which m reaches a majority, among the voters that answer. It is 0 if that
 // is unknown.
-func (f *facts) majorityRoundTrip(m *endpointState, answering []*endpointState) time.Duration {
+func (f *facts) majorityRoundTrip(m *member, answering []*member) time.Duration {
 	trips := []time.Duration{0} // to itself
 	for _, other := range answering {
-		to := ident.MemberID(other.id).String()
-		if seconds, ok := m.metrics.get("holdfast_peer_least_round_trip_seconds", "To", to); ok {
-			trips = append(trips, time.Duration(seconds*float64(time.Second)))
+		if trip := m.metrics.peer(other.id).leastRoundTrip; trip.known {
+			trips = append(trips, trip.value)
 		}
 	}
 	slices.Sort(trips)
@@ -48,16 +46,15 @@ func (f *facts) majorityRoundTrip(m *endpointState, answering []*endpointState) 
 }
 
 // priorityAdvice says how to make nearest outrank the leader.
-func (f *facts) priorityAdvice(leader, nearest *endpointState) string {
-	const priority = "holdfast_leader_priority"
-	leaders, nearests := leader.metrics.value(priority), nearest.metrics.value(priority)
+func priorityAdvice(leader, nearest *member) string {
+	leaders, nearests := leader.metrics.leaderPriority.or(0), nearest.metrics.leaderPriority.or(0) // the default
 	switch {
 	case nearests > leaders:
 		return "leadership moves when that member has been healthy for long enough"
 	case nearests < leaders:
 		return "their values of --leader-priority ask for that"
 	case leaders < 0: // it may be the lowest valid value
-		return fmt.Sprintf("restart %s with --leader-priority=%.0f", f.nameAt(nearest), leaders+1)
+		return fmt.Sprintf("restart %s with --leader-priority=%d", nearest.label(), leaders+1)
 	}
-	return fmt.Sprintf("restart %s with --leader-priority=%.0f", f.nameAt(leader), leaders-1)
+	return fmt.Sprintf("restart %s with --leader-priority=%d", leader.label(), leaders-1)
 }

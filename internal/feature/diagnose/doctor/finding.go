@@ -2,14 +2,9 @@ package doctor
 
 import (
 	"cmp"
-	"fmt"
-	"regexp"
 	"slices"
-	"strings"
 
-	"holdfast/internal/feature/diagnose/remedy"
 	"holdfast/internal/lib/invariant"
-	"holdfast/internal/lib/shell"
 )
 
 // Severity is the severity of a condition. The highest one found is the exit code.
@@ -32,16 +27,16 @@ func (s Severity) String() string {
 // MarshalText returns the name of the severity.
 func (s Severity) MarshalText() ([]byte, error) { return []byte(s.String()), nil }
 
-// Condition is a possible problem. Names in braces in Sentence and Advice are placeholders for details.
-// An Advice of several lines is a sequence of steps. A line such as {remedy:restore} stands for that remedy.
-type Condition Finding
-
-// Finding is a condition that was found.
+// Finding is a condition that was found, in words.
 type Finding struct {
 	ID       string   `json:"id"`
 	Severity Severity `json:"severity"`
 	Sentence string   `json:"sentence"`
 	Advice   string   `json:"advice"`
+	// Member is the id of the member that the finding is about. It is empty for the whole cluster, for a data
+	// directory, and for an endpoint whose member is unknown.
+	Member     string `json:"member,omitempty"`
+	MemberName string `json:"memberName,omitempty"`
 }
 
 // ExitCode returns the exit code for findings: 0 for none, 1 if there are only warnings, and 2 if there is an error.
@@ -53,78 +48,63 @@ func ExitCode(findings []Finding) int {
 	return int(worst)
 }
 
-var placeholder = regexp.MustCompile(`\{[a-z]+\}`)
-
-// reportedReason may be among the pairs of any finding. Its text is the member's own explanation, which follows the
-// sentence unless it is empty.
-const reportedReason = "reported reason"
-
-type findingList struct {
-	findings        []Finding
-	steps           map[Finding][]Step // the advice of each finding
-	next            map[Finding]string // its command for Verdict.Next
-	shape           remedy.Shape
-	connectionFlags []string          // the flags to reach the cluster
-	names           map[string]string // the member's name for each endpoint, where it is known
+// condition is a row of the table. Names in braces in its texts are placeholders, which the renderer fills. An advice
+// of several lines is a sequence of steps. A line such as {remedy:restore} stands for that remedy.
+type condition struct {
+	id       string
+	severity Severity
+	sentence string
+	advice   string
+	hides    *hiding // may be nil
 }
 
-// add adds a finding for a condition of the table. pairs has the names of the placeholders, each
-// followed by its text, which is escaped for terminals.
-func (r *findingList) add(id string, pairs ...string) { r.addAdvised(id, "", pairs...) }
-
-// addAdvised adds a finding for the condition with this id, unless the same one is there already. A non-empty advice replaces the
-// condition's default; each of its lines is a step. pairs alternates the name of a {placeholder} in those texts and its value.
-func (r *findingList) addAdvised(id, advice string, pairs ...string) {
-	i := slices.IndexFunc(conditions, func(c Condition) bool { return c.ID == id })
-	invariant.Check(i >= 0 && len(pairs)%2 == 0, "condition %s is not in the table, or its pairs are odd", id)
-	c := conditions[i]
-	fill := func(text string) string {
-		return placeholder.ReplaceAllStringFunc(text, func(name string) string {
-			for p := 0; p < len(pairs); p += 2 {
-				if name == "{"+pairs[p]+"}" {
-					return pairs[p+1]
-				}
-			}
-			invariant.Check(false, "the sentence of %s says %s, which stands for nothing", id, name)
-			return name
-		})
-	}
-	steps, next := r.stepsOf(id, cmp.Or(advice, c.Advice), fill)
-	var lines []string
-	for i, step := range steps {
-		lines = append(lines, step.Text)
-		if len(steps) > 1 {
-			lines[i] = fmt.Sprintf("%d. %s", i+1, lines[i])
-		}
-	}
-	sentence := fill(c.Sentence)
-	for pair := range slices.Chunk(pairs, 2) {
-		if pair[0] == reportedReason && pair[1] != "" {
-			sentence += " The reason: " + strings.TrimSuffix(pair[1], ".") + "."
-		}
-	}
-	// Scripts may look for a released sentence, so the name follows it.
-	if strings.Contains(c.Sentence, "{endpoint}") {
-		if name := r.names[fill("{endpoint}")]; name != "" {
-			sentence += " The endpoint belongs to " + name + "."
-		}
-	}
-	f := Finding{c.ID, c.Severity, shell.Text(sentence), strings.Join(lines, "\n")}
-	if r.steps == nil {
-		r.steps, r.next = map[Finding][]Step{}, map[Finding]string{}
-	}
-	if r.steps[f] == nil {
-		r.findings, r.steps[f], r.next[f] = append(r.findings, f), steps, next
-	}
+// hiding lists the conditions that another one explains, or makes meaningless. They are not reported beside it.
+type hiding struct {
+	ids        []string
+	sameMember bool
 }
 
-// sorted returns the findings, the most severe first, and then in the order of the table of conditions.
-func (r *findingList) sorted() []Finding {
-	place := func(f Finding) int {
-		return slices.IndexFunc(conditions, func(c Condition) bool { return c.ID == f.ID })
-	}
-	slices.SortStableFunc(r.findings, func(a, b Finding) int {
-		return cmp.Or(cmp.Compare(b.Severity, a.Severity), cmp.Compare(place(a), place(b)))
+func hidesAll(ids ...string) *hiding      { return &hiding{ids, false} }
+func hidesAtMember(ids ...string) *hiding { return &hiding{ids, true} }
+
+// finding is a condition, a subject and arguments.
+type finding struct {
+	row     int     // in conditions
+	subject *member // nil for the whole cluster, and for a data directory
+	advice  string  // replaces the condition's, unless it is empty
+	args    []any   // names of placeholders, each followed by a value that renderer.write knows
+}
+
+// findingList collects what the checks find.
+type findingList []finding
+
+// add adds a finding for the condition with an id.
+func (r *findingList) add(id string, subject *member, args ...any) {
+	r.addAdvised(id, "", subject, args...)
+}
+
+// addAdvised is add with an advice that depends on the cluster.
+func (r *findingList) addAdvised(id, advice string, subject *member, args ...any) {
+	row := slices.IndexFunc(conditions, func(c condition) bool { return c.id == id })
+	invariant.Check(row >= 0 && len(args)%2 == 0, "condition %s is not in the table, or its arguments are odd", id)
+	*r = append(*r, finding{row, subject, advice, args})
+}
+
+// has reports whether a condition was found.
+func (r *findingList) has(id string) bool {
+	return slices.ContainsFunc(*r, func(f finding) bool { return conditions[f.row].id == id })
+}
+
+func (f finding) isHiddenBy(other finding) bool {
+	h := conditions[other.row].hides
+	return h != nil && slices.Contains(h.ids, conditions[f.row].id) && (!h.sameMember || f.subject == other.subject)
+}
+
+// shown returns the findings that no other one hides, the most severe first, and then in the order of the table (Y4).
+func (r *findingList) shown() []finding {
+	shown := slices.DeleteFunc(slices.Clone(*r), func(f finding) bool { return slices.ContainsFunc(*r, f.isHiddenBy) })
+	slices.SortStableFunc(shown, func(a, b finding) int {
+		return cmp.Or(cmp.Compare(conditions[b.row].severity, conditions[a.row].severity), cmp.Compare(a.row, b.row))
 	})
-	return r.findings
+	return shown
 }

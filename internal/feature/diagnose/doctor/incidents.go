@@ -1,7 +1,6 @@
 package doctor
 
 import (
-	"fmt"
 	"slices"
 	"time"
 
@@ -26,10 +25,9 @@ func (f *facts) incidents() (list []Incident) {
 }
 
 // checkCrashes reports a member that has crashed repeatedly, although it runs now.
-func (f *facts) checkCrashes(r *findingList, m *endpointState) {
-	if count := int(m.metrics.value("holdfast_recent_crashes")); count >= f.limits.Crashes {
-		window := time.Duration(m.metrics.value("holdfast_recent_crashes_window_seconds")) * time.Second
-		r.add("repeated-crashes", "name", f.nameAt(m), "count", fmt.Sprint(count), "period", formatDuration(window))
+func (f *facts) checkCrashes(r *findingList, m *member) {
+	if crashes := m.metrics.crashes; crashes.window.known && crashes.count.above(int64(f.limits.Crashes)-1) {
+		r.add("repeated-crashes", m, "count", crashes.count, "period", crashes.window.value)
 	}
 }
 
@@ -43,7 +41,7 @@ func (f *facts) checkBackups(r *findingList) {
 		times = append(times, m.details.GetBackupTimes()...)
 	}
 	if every, age, overdue := backupsOverdue(times, f.now); overdue {
-		r.add("backups-stopped", "interval", formatAge(every), "period", formatAge(age))
+		r.add("backups-stopped", nil, "interval", formatAge(every), "period", formatAge(age))
 	}
 }
 

@@ -37,15 +37,15 @@ func TestBackupsOverdue(t *testing.T) {
 
 // Loopback URLs are a mistake as soon as one member is on another machine.
 func TestLoopbackBesideOtherMachine(t *testing.T) {
-	f := &facts{members: []*pb.Member{
+	f := factsOf(&probe{memberList: []*pb.Member{
 		{Name: "m1", PeerURLs: []string{"http://localhost:2380"}, ClientURLs: []string{"http://localhost:2379"}},
 		{Name: "m2", PeerURLs: []string{"http://192.0.2.1:2380"}},
-	}}
-	var r findingList
-	f.checkAddresses(&r)
-	expect(t, r.findings, "peer-localhost",
+	}})
+	r := &findingList{}
+	f.checkAddresses(r)
+	expect(t, inWords(r), "peer-localhost",
 		"The member m1 has the peer URL http://localhost:2380, which only members on the same machine reach.")
-	expect(t, r.findings, "advertised-localhost",
+	expect(t, inWords(r), "advertised-localhost",
 		"The member m1 advertises http://localhost:2379 to clients, which works only for clients on the same machine.")
 }
 

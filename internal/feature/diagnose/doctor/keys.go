@@ -13,61 +13,15 @@ import (
 	"holdfast/internal/storage/datadir"
 )
 
-// keyConditions are about encryption at rest. Their order is that of the steps by which a cluster becomes encrypted.
-var keyConditions = []Condition{
-	{"key-failing", Warning, "Member {name} cannot use its master keys, and may not start again: {cause}.",
-		"Repair the key file or the KMS plugin before you restart the member. Keep the old keys until then."},
-	{"key-missing", Warning, "Member {name} has no --encryption-key, but other members have one.",
-		onlyTheManual},
-	{"only-recovery-key", Warning, "Member {name} runs with the private half of a recovery key, and has no master key.",
-		"Make one with \"holdfast key new FILE\", and add that file to --encryption-key. " +
-			"When it opens all encrypted data, take the recovery key out."},
-	{"archive-key-missing", Warning, "Member {name} has none of the keys that open the archive: {keys}. While it is the leader, nothing is archived.",
-		"Add one of those keys to its key file, and keep the keys that the file has."},
-	{"archive-keys-damaged", Warning, "The archive has lost key objects of {line}: {cause}.",
-		"The leader replaces those of the current timeline within ten minutes: do not restart it until then. " +
-			"Otherwise put the timeline's folder \"keys\" back " +
-			"from a copy or from the bucket's old versions. Without it, no key opens the timeline."},
-	{"directory-not-encrypted", Warning, "The data directory of member {name} is not encrypted, because it was made without a key.",
-		onlyTheManual},
-	{"plain-copy", Warning, "Member {name} keeps unencrypted data in {path}.",
-		onlyTheManual},
-	{"plain-archive-line", Warning, "The archive has unencrypted data in {line}.",
-		onlyTheManual},
-	{"archive-old-key", Warning, "The archive's timeline {line}, which this cluster does not write, " +
-		"also opens with {keys}, which no member has.",
-		"If no other cluster writes that timeline, " +
-			"run \"holdfast key retire PLACE/TIMELINE --encryption-key=FILE\" with the members' key file, " +
-			"or delete the folder."},
-	{"no-recovery-key", Warning, "Member {name} has no recovery key. If all master keys are lost, so is the data.",
-		"Make one with \"holdfast key new --recovery FILE\", and restart each member with --recovery-key=FILE.pub."},
-	{"key-on-data-volume", Warning, "Member {name} has its key file {path} on the volume of its data, so a stolen disk reveals both.",
-		"Put the key file in memory or on another volume, or use a KMS plugin."},
-	{"key-readable", Warning, "Every user on the machine of member {name} may read the key file {path}.",
-		"Let only the member's user read it. If others may have read it, rotate the key."},
-}
-
-// memberKeys is a member's name and what it says about its keys. keys is nil if it has sent no report.
-type memberKeys struct {
-	name string
-	keys *holdfastpb.MemberKeys
-}
-
-// memberKeys returns what each member has reported about its encryption keys.
-func (f *facts) memberKeys() (all []memberKeys) {
-	for _, member := range f.members {
-		one := memberKeys{name: nameOf(member)}
-		for _, m := range f.endpoints {
-			if m.id == member.ID && m.status != nil && one.keys == nil {
-				one.keys = cmp.Or(m.details.GetKeys(), &holdfastpb.MemberKeys{}) // an older release has no keys
-			}
-		}
-		all = append(all, one)
+// keys returns what the member says about its encryption keys, or nil if it has sent no report.
+func (m *member) keys() *holdfastpb.MemberKeys {
+	if !m.responded() {
+		return nil
 	}
-	return all
+	return cmp.Or(m.details.GetKeys(), &holdfastpb.MemberKeys{}) // an older release has no keys
 }
 
-func hasKey(m memberKeys) bool { return m.keys.GetGiven() }
+func hasKey(m *member) bool { return m.keys().GetGiven() }
 
 // opens reports whether one of the keys in listed is among those that open some data.
 func opens(listed, masters []string) bool {
@@ -88,10 +42,11 @@ func sharePlugin(a, b []string) bool {
 // askArchiveKeys asks one member which encryption keys open each timeline of the archive, and stores the answer in f. It prefers
 // a member that has a key, because only such a member can tell which encrypted timeline is its cluster's.
 func (f *facts) askArchiveKeys(ctx context.Context, o *Options) {
-	var asked *endpointState
-	for _, m := range f.endpoints {
-		if m.client != nil && m.overview.GetArchive() && m.details.GetKeys() != nil && !asked.givenKey() {
-			asked = m
+	var asked *probe
+	for _, p := range f.probes {
+		better := asked == nil || !asked.details.Keys.Given
+		if p.client != nil && p.overview.GetArchive() && p.details.GetKeys() != nil && better {
+			asked = p
 		}
 	}
 	if asked == nil {
@@ -103,57 +58,51 @@ func (f *facts) askArchiveKeys(ctx context.Context, o *Options) {
 	})
 }
 
-func (m *endpointState) givenKey() bool { return m != nil && m.details.GetKeys().GetGiven() }
-
 // checkKeys reports what is wrong with encryption at rest: members without a working key or a recovery key, exposed key files,
 // and data that is still unencrypted or needs other keys. It looks at the members first, then at the timelines ("lines") of the
 // archive.
 func (f *facts) checkKeys(r *findingList) {
-	members := f.memberKeys()
+	members := f.members
 	// While encryption is being turned off, members keep their key with StaysPlain set. Then a member without one is no fault.
-	encrypting := slices.ContainsFunc(members, func(m memberKeys) bool { return hasKey(m) && !m.keys.StaysPlain })
+	encrypting := slices.ContainsFunc(members, func(m *member) bool { return hasKey(m) && !m.keys().StaysPlain })
 	// Without --recovery-key, a directory keeps its wrapping, but a new data key of the archive gets none.
 	unrecoverable := slices.ContainsFunc(f.archiveLines, func(l *holdfastpb.LineKeys) bool {
 		return l.Current && len(l.Keys) > 0 && !slices.ContainsFunc(l.Keys, isRecovery)
 	})
 	for _, m := range members {
-		k := m.keys
+		k := m.keys()
 		if k != nil && !k.Given && encrypting {
-			r.add("key-missing", "name", m.name)
+			r.add("key-missing", m)
 		}
 		if !hasKey(m) {
 			continue
 		}
 		if k.Error != "" {
-			r.add("key-failing", "name", m.name, "cause", k.Error)
+			r.add("key-failing", m, "cause", k.Error)
 		}
 		if len(k.Directory) == 0 && !k.StaysPlain {
-			r.add("directory-not-encrypted", "name", m.name)
+			r.add("directory-not-encrypted", m)
 		}
 		if !slices.ContainsFunc(k.Current, isRecovery) && (!slices.ContainsFunc(k.Directory, isRecovery) || unrecoverable) {
-			r.add("no-recovery-key", "name", m.name)
+			r.add("no-recovery-key", m)
 		}
 		if k.FileReadableByAll != "" {
-			r.add("key-readable", "name", m.name, "path", k.FileReadableByAll)
+			r.add("key-readable", m, "path", k.FileReadableByAll)
 		}
 		if len(k.Directory) > 0 {
 			for _, path := range k.PlainCopies {
-				r.add("plain-copy", "name", m.name, "path", path)
+				r.add("plain-copy", m, "path", path)
 			}
 			if k.FileOnDataVolume != "" {
-				r.add("key-on-data-volume", "name", m.name, "path", k.FileOnDataVolume)
+				r.add("key-on-data-volume", m, "path", k.FileOnDataVolume)
 			}
 		}
-		if k.Error != "" {
-			continue
-		}
 		if !slices.ContainsFunc(k.Current, isMaster) {
-			r.add("only-recovery-key", "name", m.name)
-			continue
+			r.add("only-recovery-key", m)
 		}
 		for _, l := range f.archiveLines {
 			if l.Current && l.Encrypted && l.Damage == "" && !opens(slices.Concat(k.Current, k.Older), l.Keys) && !sharePlugin(k.Current, l.Keys) {
-				r.add("archive-key-missing", "name", m.name, "keys", cmp.Or(strings.Join(l.Keys, ", "), "no single key does"))
+				r.add("archive-key-missing", m, "keys", cmp.Or(strings.Join(l.Keys, ", "), "no single key does"))
 			}
 		}
 	}
@@ -162,18 +111,18 @@ func (f *facts) checkKeys(r *findingList) {
 	var listed []string
 	known := replaced // the current line and the keys of all members
 	for _, m := range members {
-		listed, known = slices.Concat(listed, m.keys.GetCurrent(), m.keys.GetOlder()), known && hasKey(m) && m.keys.Error == ""
+		listed, known = slices.Concat(listed, m.keys().GetCurrent(), m.keys().GetOlder()), known && hasKey(m) && m.keys().Error == ""
 	}
 	for _, l := range f.archiveLines {
 		old := slices.DeleteFunc(slices.Clone(l.Keys), func(id string) bool { return isRecovery(id) || slices.Contains(listed, id) })
 		if known && !l.Current && len(old) > 0 && opens(listed, l.Keys) {
-			r.add("archive-old-key", "line", l.Folder, "keys", strings.Join(old, ", "))
+			r.add("archive-old-key", nil, "line", l.Folder, "keys", strings.Join(old, ", "))
 		}
 		if !l.Encrypted && replaced {
-			r.add("plain-archive-line", "line", l.Folder)
+			r.add("plain-archive-line", nil, "line", l.Folder)
 		}
 		if l.Damage != "" {
-			r.add("archive-keys-damaged", "line", l.Folder, "cause", l.Damage)
+			r.add("archive-keys-damaged", nil, "line", l.Folder, "cause", l.Damage)
 		}
 	}
 }
@@ -224,7 +173,7 @@ func Keys(ctx context.Context, o Options) (*KeyStatus, error) {
 		return nil, err
 	}
 	defer f.close()
-	if len(f.overviews()) == 0 {
+	if f.overview == nil {
 		return nil, f.silenceError("no endpoint reports its keys")
 	}
 	f.askArchiveKeys(ctx, &o)
@@ -234,30 +183,30 @@ func Keys(ctx context.Context, o Options) (*KeyStatus, error) {
 // keyStatus lists each place that holds the cluster's data (data directories, leftover copies, audit files, timelines of the
 // archive) with the keys that open it, and says whether older keys are still needed.
 func (f *facts) keyStatus() *KeyStatus {
-	r := &findingList{connectionFlags: f.connectionFlags}
+	r := &findingList{}
 	f.checkKeys(r)
-	s := &KeyStatus{Findings: r.sorted()}
-	members := f.memberKeys()
+	s := &KeyStatus{Findings: findingsOf(f.renderer().writeAll(r))}
+	members := f.members
 	for _, m := range members {
-		k := m.keys
+		k := m.keys()
 		if k == nil {
-			s.Parts = append(s.Parts, KeyPart{Name: "member " + m.name, Encrypted: "unknown", Note: "it does not answer"})
+			s.Parts = append(s.Parts, KeyPart{Name: "member " + m.label(), Encrypted: "unknown", Note: "it does not answer"})
 			continue
 		}
 		note := ""
 		if k.NoScratch {
 			note = "no --scratch-dir, so it refuses snapshot save"
 		}
-		s.Parts = append(s.Parts, NewKeyPart("member "+m.name, k.Directory, note))
+		s.Parts = append(s.Parts, NewKeyPart("member "+m.label(), k.Directory, note))
 		for _, path := range k.PlainCopies {
-			s.Parts = append(s.Parts, PlainCopyPart("member "+m.name+": ", path))
+			s.Parts = append(s.Parts, PlainCopyPart("member "+m.label()+": ", path))
 		}
 		if k.AuditFile != "" {
-			s.Parts = append(s.Parts, NewKeyPart[string]("member "+m.name+": "+k.AuditFile, nil, "audit files are never encrypted"))
+			s.Parts = append(s.Parts, NewKeyPart[string]("member "+m.label()+": "+k.AuditFile, nil, "audit files are never encrypted"))
 		}
-		s.Members = append(s.Members, KeyHolder{m.name, append([]string{}, k.Current...), k.Older})
+		s.Members = append(s.Members, KeyHolder{m.label(), append([]string{}, k.Current...), k.Older})
 	}
-	archived := slices.ContainsFunc(f.endpoints, func(m *endpointState) bool { return m.overview.GetArchive() })
+	archived := slices.ContainsFunc(f.probes, func(p *probe) bool { return p.overview.GetArchive() })
 	if archived && f.archiveLines == nil {
 		p := KeyPart{Name: "archive", Encrypted: "unknown"}
 		switch {
@@ -303,10 +252,10 @@ func LinePart(l *holdfastpb.LineKeys) KeyPart {
 
 // judgeRotation sets s.Rotation and s.Retirable: whether the older master keys can be deleted from the key files, or what still
 // needs them. They can if every member opens its own directory and each timeline of the archive with its current keys alone.
-func (s *KeyStatus) judgeRotation(members []memberKeys) {
+func (s *KeyStatus) judgeRotation(members []*member) {
 	var older, current, obstacles []string
 	for _, m := range members {
-		older, current = append(older, m.keys.GetOlder()...), append(current, m.keys.GetCurrent()...)
+		older, current = append(older, m.keys().GetOlder()...), append(current, m.keys().GetCurrent()...)
 	}
 	for _, p := range s.Parts {
 		if sharePlugin(current, p.Keys) && !opens(current, p.Keys) {
@@ -322,22 +271,22 @@ func (s *KeyStatus) judgeRotation(members []memberKeys) {
 		}
 	}
 	for _, m := range members {
-		k := m.keys
+		k := m.keys()
 		switch {
 		case !hasKey(m):
 			continue
 		case k.Error != "":
-			obstacles = append(obstacles, "the keys of member "+m.name+" fail")
+			obstacles = append(obstacles, "the keys of member "+m.label()+" fail")
 			continue
 		case opens(older, k.Current):
-			obstacles = append(obstacles, "member "+m.name+" does not have the new key file")
+			obstacles = append(obstacles, "member "+m.label()+" does not have the new key file")
 			continue
 		case len(k.Directory) > 0 && !opens(k.Current, k.Directory):
-			obstacles = append(obstacles, "member "+m.name+" has not rewrapped its data key")
+			obstacles = append(obstacles, "member "+m.label()+" has not rewrapped its data key")
 		}
 		for _, p := range s.Parts {
 			if strings.HasPrefix(p.Name, "archive") && p.Encrypted == "yes" && !opens(k.Current, p.Keys) && (len(p.Keys) == 0 || opens(older, p.Keys)) {
-				obstacles = append(obstacles, "the newest key of member "+m.name+" does not open the "+p.Name)
+				obstacles = append(obstacles, "the newest key of member "+m.label()+" does not open the "+p.Name)
 			}
 		}
 	}
@@ -349,8 +298,8 @@ func (s *KeyStatus) judgeRotation(members []memberKeys) {
 	s.Rotation = "No member and no timeline of the archive needs " + strings.Join(older, " or ") + ". " +
 		"You can move the older keys from the key files to a safe place. " +
 		"Do not destroy them: older backups, copies of volumes and the folders in removed/ still need them."
-	if slices.ContainsFunc(members, func(m memberKeys) bool {
-		return hasKey(m) && slices.ContainsFunc(current, func(id string) bool { return isMaster(id) && !slices.Contains(m.keys.Current, id) })
+	if slices.ContainsFunc(members, func(m *member) bool {
+		return hasKey(m) && slices.ContainsFunc(current, func(id string) bool { return isMaster(id) && !slices.Contains(m.keys().Current, id) })
 	}) {
 		s.Rotation += " The members have different newest keys, so keep a copy of each."
 	}

@@ -5,19 +5,21 @@ import (
 	"testing"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
-	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"holdfast/internal/holdfastpb"
 )
 
 // keyStatusOf returns the status of a cluster whose members report these keys. They are named 1, 2 and so on.
 func keyStatusOf(members []*holdfastpb.MemberKeys, lines []*holdfastpb.LineKeys) *KeyStatus {
-	f := &facts{connectionFlags: []string{"--endpoints=a:2379"}, archiveLines: lines}
+	var probes []*probe
 	for i, k := range members {
 		k.Given = len(k.Current) > 0
-		f.members = append(f.members, &etcdserverpb.Member{ID: uint64(i + 1)})
-		f.endpoints = append(f.endpoints, &endpointState{id: uint64(i + 1), status: &clientv3.StatusResponse{}, details: &holdfastpb.MemberDetails{Keys: k}})
+		probes = append(probes, answered("", uint64(i+1), ""))
+		probes[i].details = &holdfastpb.MemberDetails{Keys: k}
+		probes[0].memberList = append(probes[0].memberList, &etcdserverpb.Member{ID: uint64(i + 1)})
 	}
+	f := factsOf(probes...)
+	f.connectionFlags, f.archiveLines = []string{"--endpoints=a:2379"}, lines
 	return f.keyStatus()
 }
 

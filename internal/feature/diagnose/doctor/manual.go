@@ -20,17 +20,17 @@ func (f *facts) addManual(s *Summary) {
 // findInManual returns a link to a finding's section at a member that has answered this client. If a browser can get
 // the manual from none, it names the page of the static site.
 func (f *facts) findInManual(id string) string {
-	for _, m := range f.responding() {
-		if m.overview == nil || m.network != "tcp" || !m.details.GetServesManual() {
+	for _, p := range f.probes {
+		if p.overview == nil || p.network != "tcp" || !p.details.GetServesManual() {
 			continue
 		}
 		// The console is open to other machines only with TLS and users.
-		local := m.hostname() == "localhost" || net.ParseIP(m.hostname()).IsLoopback()
-		if open := local || m.secure && m.overview.AuthEnabled; !open {
+		local := p.hostname() == "localhost" || net.ParseIP(p.hostname()).IsLoopback()
+		if open := local || p.secure && p.overview.AuthEnabled; !open {
 			continue
 		}
-		link := url.URL{Scheme: "http", Host: m.host, Path: "/console/manual/finding/" + id}
-		if m.secure {
+		link := url.URL{Scheme: "http", Host: p.host, Path: "/console/manual/finding/" + id}
+		if p.secure {
 			link.Scheme = "https"
 		}
 		return link.String()

@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"strings"
@@ -38,33 +39,24 @@ func TestFailuresHaveReasons(t *testing.T) {
 	}
 }
 
-// The name follows a sentence that has only an endpoint, unless that endpoint also stands for another member.
+// Commands keep the released sentence, which has an endpoint, and add the name. The console has only the name.
 func TestEndpointsHaveNames(t *testing.T) {
 	three := model{{id: 1, running: true}, {id: 2, running: true}, {id: 3, running: true}}
-	for _, x := range []struct {
-		hosts      string // a letter for the client URL of each member; the first member has the fault
-		forConsole bool
-		name       string
-	}{
-		{hosts: "abc", name: " The endpoint belongs to m1."},
-		{hosts: "abb", name: " The endpoint belongs to m1."},
-		{hosts: "aba"},
-		{hosts: "aaa"},
-		{hosts: "a"},
-		{hosts: "abc", forConsole: true},
+	for hosts, name := range map[string]string{ // a letter for the client URL of each member
+		"abc": " The endpoint belongs to m1.", "abb": " The endpoint belongs to m1.",
+		"aba": " The member is m1.", "aaa": " The member is m1.", "a": "",
 	} {
-		o := three[:len(x.hosts)].overview(three[0])
-		for i, host := range x.hosts {
+		o := three[:len(hosts)].overview(three[0])
+		for i, host := range hosts {
 			o.Members[i].Member.ClientUrls = []string{fmt.Sprintf("http://%c:2379", host)}
 		}
-		for gauge := range failureGauges {
-			o.Members[0].Metrics += gauge + " 1\n"
+		o.Members[0].Metrics = "holdfast_audit_failing 1"
+		found := summarize(&facts{cluster: assemble(nil, o), limits: DefaultLimits()}).Findings
+		expect(t, found, "audit-fails", "The member at http://a:2379 cannot write its audit file."+name)
+		expect(t, Summarize(o, nil).Findings, "audit-fails", "The member m1 cannot write its audit file.")
+		if text, _ := json.Marshal(found[0]); !strings.HasSuffix(string(text), `"member":"1","memberName":"m1"}`) {
+			t.Errorf("%s: %s", hosts, text)
 		}
-		f := &facts{limits: DefaultLimits(), forConsole: x.forConsole}
-		f.adopt([]*holdfastpb.OverviewResponse{o})
-		f.addUnreported()
-		const sentence = "The member at http://a:2379 cannot write its audit file."
-		expect(t, summarize(f).Findings, "audit-fails", sentence+x.name)
 	}
 }
 
@@ -80,11 +72,10 @@ func TestSilentMemberHasReason(t *testing.T) {
 		silent := o.Members[2]
 		silent.Connected, silent.Older, silent.Error = x.connected, x.older, starting
 		url := silent.Member.ClientUrls[0]
-		asked := &endpointState{address: address{endpoint: url}, err: errors.New("refused")}
-		f := &facts{limits: DefaultLimits(), endpoints: []*endpointState{asked}}
-		f.adopt([]*holdfastpb.OverviewResponse{o})
-		f.addUnreported()
-		expect(t, summarize(f).Findings, "member-silent", "The member at "+url+" does not answer: refused."+x.reason)
+		asked := &probe{address: address{endpoint: url}, err: errors.New("refused")}
+		f := &facts{limits: DefaultLimits(), cluster: assemble([]*probe{asked}, o)}
+		expect(t, summarize(f).Findings, "member-silent",
+			"The member at "+url+" does not answer: refused."+x.reason+" The endpoint belongs to m3.")
 	}
 }
 
@@ -111,13 +102,11 @@ func TestManualLink(t *testing.T) {
 		{"unix:///run/m1", true, false, static},
 	} {
 		c := model{{id: 1, running: true}}
-		m := &endpointState{overview: c.overview(c[0])}
+		m := &probe{state: readOverview(c.overview(c[0]))}
 		m.overview.AuthEnabled = x.users
 		m.address, _ = parseEndpoint(x.endpoint, false)
-		m.take(ownReport(m.overview), m.overview)
 		m.details = &holdfastpb.MemberDetails{ServesManual: x.serves}
-		f := &facts{endpoints: []*endpointState{m}}
-		if got := f.findInManual("archive-fails"); !strings.HasPrefix(got, x.want) {
+		if got := factsOf(m).findInManual("archive-fails"); !strings.HasPrefix(got, x.want) {
 			t.Errorf("%+v: %s", x, got)
 		}
 	}

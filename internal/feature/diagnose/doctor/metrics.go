@@ -6,83 +6,127 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
+	dto "github.com/prometheus/client_model/go"
 	"github.com/prometheus/common/expfmt"
 	metricmodel "github.com/prometheus/common/model"
 )
 
-// sample is one line of /metrics: a name with labels, and a value.
+// sample is one line of /metrics, without its name.
 type sample struct {
-	name   string
 	labels map[string]string
 	value  float64
 }
 
-type samples []sample
+// samples returns the samples with a name, or all of them for the empty name. Its methods take a name, and optionally
+// the name and the value of a label.
+type samples func(name string) []sample
 
 // parseMetrics parses the text format of Prometheus. It ignores comments and invalid lines.
-func parseMetrics(text string) (all samples) {
+func parseMetrics(text string) samples {
+	var all []*dto.MetricFamily
 	parser := expfmt.NewTextParser(metricmodel.UTF8Validation)
 	for line := range strings.Lines(text) { // the parser would stop at an invalid line
 		families, err := parser.TextToMetricFamilies(strings.NewReader(strings.TrimSpace(line) + "\n"))
 		if err != nil {
 			continue
 		}
-		for name, family := range families {
-			s := sample{name, map[string]string{}, family.Metric[0].GetUntyped().GetValue()}
-			for _, label := range family.Metric[0].Label {
+		for _, family := range families {
+			all = append(all, family)
+		}
+	}
+	return samplesOf(all)
+}
+
+// samplesOf converts gathered metrics. It leaves out whole histograms, which only this release's own members hand over.
+// They have gauges for the recent percentiles.
+func samplesOf(families []*dto.MetricFamily) samples {
+	byName := map[string][]sample{}
+	for _, family := range families {
+		for _, m := range family.Metric {
+			s := sample{value: m.GetUntyped().GetValue() + m.GetGauge().GetValue() + m.GetCounter().GetValue()}
+			if len(m.Label) > 0 {
+				s.labels = map[string]string{}
+			}
+			for _, label := range m.Label {
 				s.labels[label.GetName()] = label.GetValue()
 			}
-			all = append(all, s)
+			if m.Histogram == nil {
+				byName[family.GetName()], byName[""] = append(byName[family.GetName()], s), append(byName[""], s)
+			}
 		}
 	}
-	return all
+	return func(name string) []sample { return byName[name] }
 }
 
-// get returns the first value with this name. If a pair is given, it must be among the labels.
-func (all samples) get(name string, pair ...string) (value float64, ok bool) {
-	for _, s := range all {
-		if s.name == name && (len(pair) < 2 || s.labels[pair[0]] == pair[1]) {
-			return s.value, true
+func (s sample) has(label []string) bool { return len(label) < 2 || s.labels[label[0]] == label[1] }
+
+// find returns the first sample that matches.
+func (all samples) find(name string, label ...string) (sample, bool) {
+	for _, s := range all(name) {
+		if s.has(label) {
+			return s, true
 		}
 	}
-	return 0, false
+	return sample{}, false
 }
 
-// value is like get, but returns 0 for a missing value.
-func (all samples) value(name string, pair ...string) float64 {
-	value, _ := all.get(name, pair...)
-	return value
+func (all samples) number(name string, label ...string) maybe[float64] {
+	s, found := all.find(name, label...)
+	return maybe[float64]{s.value, found}
 }
 
-// on reports whether a gauge that is 0 or 1 is set.
-func (all samples) on(name string, pair ...string) bool { return all.value(name, pair...) == 1 }
+func (all samples) integer(name string, label ...string) maybe[int64] {
+	n := all.number(name, label...)
+	return maybe[int64]{int64(n.value), n.known}
+}
 
-// p99 returns the 99th percentile of a latency, and the number of observations. It prefers the gauges whose names begin with
-// recent, which cover the last minutes. etcd and older releases have only the histogram, which counts since the start. pair is an
-// optional label name and value.
-func (all samples) p99(recent, histogram string, pair ...string) (value float64, count float64) {
-	count, ok := all.get(recent+"_observations", pair...)
-	if !ok {
-		return all.quantile(0.99, histogram, pair...)
+// flag reads a gauge that is 0 for no.
+func (all samples) flag(name string, label ...string) tristate {
+	n := all.number(name, label...)
+	return tristate{n.value != 0, n.known}
+}
+
+func (all samples) duration(name string, label ...string) maybe[time.Duration] {
+	n := all.number(name, label...)
+	return maybe[time.Duration]{seconds(n.value), n.known}
+}
+
+func seconds(n float64) time.Duration { return time.Duration(n * float64(time.Second)) }
+
+// latency prefers the gauges whose names begin with recent, which cover the last minutes. etcd and older releases have
+// only the histogram, which counts since the start.
+func (all samples) latency(recent, histogram string, label ...string) latency {
+	p99, count := all.quantile(0.99, histogram, label...)
+	if n := all.number(recent+"_observations", label...); n.known {
+		p99, count = all.number(recent+"_p99_seconds", label...).or(0), n.value
 	}
-	return all.value(recent+"_p99_seconds", pair...), count
+	return latency{seconds(p99), int(count)}
+}
+
+// events prefers the gauge recent. etcd and older releases have at most the counter total.
+func (all samples) events(recent, total string) eventCount {
+	e := eventCount{all.integer(recent), all.duration(recent + "_window_seconds")}
+	if total == "" {
+		return e
+	}
+	if count := all.integer(total); !e.window.above(0) {
+		return eventCount{count: count}
+	}
+	return e
 }
 
 // bucket is a bucket of a histogram: count observations were at most upTo.
 type bucket struct{ upTo, count float64 }
 
-// quantile returns the upper bound of the bucket of a Prometheus histogram that contains a quantile (share, from 0 to 1), and the
-// number of observations. pair is an optional label name and value. For observations above the last finite bound, it returns that
-// bound.
-func (all samples) quantile(share float64, name string, pair ...string) (value float64, count float64) {
+// quantile returns the upper bound of the bucket of a histogram that contains a quantile (share, from 0 to 1), and the
+// number of observations. For observations above the last finite bound, it returns that bound.
+func (all samples) quantile(share float64, name string, label ...string) (value float64, count float64) {
 	var buckets []bucket
-	for _, s := range all {
-		if s.name != name+"_bucket" || len(pair) == 2 && s.labels[pair[0]] != pair[1] {
-			continue
-		}
+	for _, s := range all(name + "_bucket") {
 		upTo, err := strconv.ParseFloat(s.labels["le"], 64)
-		if err == nil && !math.IsNaN(upTo) {
+		if s.has(label) && err == nil && !math.IsNaN(upTo) {
 			buckets = append(buckets, bucket{upTo, s.value})
 		}
 	}
@@ -104,11 +148,20 @@ func (all samples) quantile(share float64, name string, pair ...string) (value f
 
 // values returns the distinct values of a label for a name, sorted.
 func (all samples) values(name, label string) (found []string) {
-	for _, s := range all {
-		if v := s.labels[label]; s.name == name && v != "" && !slices.Contains(found, v) {
+	for _, s := range all(name) {
+		if v := s.labels[label]; v != "" && !slices.Contains(found, v) {
 			found = append(found, v)
 		}
 	}
 	slices.Sort(found)
 	return found
+}
+
+// byLabel returns the samples with a name as integers, by the value of a label.
+func (all samples) byLabel(name, label string) map[string]int64 {
+	values := map[string]int64{}
+	for _, s := range all(name) {
+		values[s.labels[label]] = int64(s.value)
+	}
+	return values
 }

@@ -27,19 +27,19 @@ f 1 2 3
 func TestParseMetrics(t *testing.T) {
 	t.Parallel()
 	all := parseMetrics(someMetrics)
-	if len(all) != 8 {
-		t.Fatalf("%d samples: %+v", len(all), all)
+	if len(all("")) != 8 {
+		t.Fatalf("%d samples: %+v", len(all("")), all(""))
 	}
-	if v, ok := all.get("a"); !ok || v != 1.5 {
-		t.Errorf("a is %v, %v", v, ok)
+	if v := all.number("a"); !v.is(1.5) {
+		t.Errorf("a is %v", v)
 	}
-	if v, ok := all.get("b", "odd", `a"}b\`); !ok || v != 2 {
-		t.Errorf("b is %v, %v", v, ok)
+	if v := all.number("b", "odd", `a"}b\`); !v.is(2) {
+		t.Errorf("b is %v", v)
 	}
-	if _, ok := all.get("b", "odd", "else"); ok {
+	if all.number("b", "odd", "else").known {
 		t.Error("b was found with another label")
 	}
-	if v, _ := all.get("c"); !math.IsInf(v, 1) {
+	if v := all.number("c"); !v.is(math.Inf(1)) {
 		t.Errorf("c is %v", v)
 	}
 	for _, c := range []struct {
@@ -60,15 +60,9 @@ func FuzzParseMetrics(f *testing.F) {
 	f.Add(someMetrics)
 	f.Add("a{b=\"\\n\"} NaN\n")
 	f.Fuzz(func(t *testing.T, text string) {
-		all := parseMetrics(text)
-		for _, s := range all {
-			if s.name == "" {
-				t.Fatalf("a sample without a name in %q", text)
-			}
-			all.quantile(0.99, s.name)
-			all.values(s.name, "le")
-		}
-		checkAll(&facts{limits: DefaultLimits(), endpoints: []*endpointState{{metrics: all}}})
+		parseMetrics(text).quantile(0.99, "h")
+		findingsFor(text)
+		summarize(factsOf(&probe{state: state{metrics: readMetrics(parseMetrics(text))}}))
 	})
 }
 
@@ -81,7 +75,7 @@ func FuzzParseEndpoint(f *testing.F) {
 		if err == nil {
 			a.isLoopback()
 		}
-		checkAll(&facts{limits: DefaultLimits(), endpoints: []*endpointState{{address: a, err: err}}})
+		summarize(factsOf(&probe{address: a, err: err}))
 	})
 }
 
@@ -96,10 +90,8 @@ func TestArchive(t *testing.T) {
 		"holdfast_archive_gaps_total 2": "archive-gap", "holdfast_archive_gaps_total 0": "",
 		"holdfast_archive_trial_failed 1": "archive-untrue", "holdfast_archive_trial_failed 0": "",
 	} {
-		r := &findingList{}
-		(&facts{limits: DefaultLimits()}).checkMetrics(r, &endpointState{metrics: parseMetrics(text)})
 		got := ""
-		for _, found := range r.sorted() {
+		for _, found := range findingsFor(text) {
 			got += found.ID
 			provoked.Store(found.ID, true)
 		}
@@ -113,9 +105,7 @@ func TestArchive(t *testing.T) {
 func TestFollowFails(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]string{"holdfast_follow_failing 1\n": "follow-fails", "holdfast_follow_broken 1\n": "follow-broken", "holdfast_follow_failing 0\nholdfast_follow_broken 0\n": ""} {
-		r := &findingList{}
-		(&facts{limits: DefaultLimits()}).checkMetrics(r, &endpointState{metrics: parseMetrics(text)})
-		found := r.sorted()
+		found := findingsFor(text)
 		if want == "" && len(found) > 0 || want != "" && (len(found) != 1 || found[0].ID != want) {
 			t.Errorf("%q: %v", text, found)
 		} else if want != "" {
@@ -127,20 +117,18 @@ func TestFollowFails(t *testing.T) {
 // TestUpgradeUnfinished checks the reminder to raise the machine version.
 func TestUpgradeUnfinished(t *testing.T) {
 	t.Parallel()
-	member := func(version, supported int) *endpointState {
-		return &endpointState{metrics: parseMetrics(fmt.Sprintf("holdfast_machine_version %d\nholdfast_machine_version_supported %d\n", version, supported))}
+	reporting := func(version, supported int) string {
+		return fmt.Sprintf("holdfast_machine_version %d\nholdfast_machine_version_supported %d\n", version, supported)
 	}
 	for _, c := range []struct {
-		members []*endpointState
+		members []string
 		want    int
 	}{
-		{[]*endpointState{member(1, 5), member(1, 5)}, 1},
-		{[]*endpointState{member(1, 5), member(5, 5)}, 0},
-		{[]*endpointState{member(1, 0), {metrics: parseMetrics("")}}, 0},
+		{[]string{reporting(1, 5), reporting(1, 5)}, 1},
+		{[]string{reporting(1, 5), reporting(5, 5)}, 0},
+		{[]string{reporting(1, 0), ""}, 0},
 	} {
-		r := &findingList{}
-		checkMachineVersion(r, c.members)
-		found := r.sorted()
+		found := findingsFor(c.members...)
 		if len(found) != c.want || c.want == 1 && !strings.Contains(found[0].Advice, "holdfast upgrade finish") {
 			t.Errorf("%v; want %d findings", found, c.want)
 		}
@@ -153,17 +141,8 @@ func TestUpgradeUnfinished(t *testing.T) {
 // Many tokens are one finding, however many members report them. etcd and older releases lack the metric.
 func TestManyTokens(t *testing.T) {
 	t.Parallel()
-	check := func(metrics ...string) []Finding {
-		var members []*endpointState
-		for _, text := range metrics {
-			members = append(members, &endpointState{metrics: parseMetrics(text)})
-		}
-		r := &findingList{}
-		(&facts{limits: DefaultLimits()}).checkTokens(r, members)
-		return r.sorted()
-	}
-	absent(t, check("", "holdfast_simple_tokens 50000\n"), "many-tokens")
-	found := check("holdfast_simple_tokens 1.2e+06\n", "", "holdfast_simple_tokens 60000\n")
+	absent(t, findingsFor("", "holdfast_simple_tokens 50000\n"), "many-tokens")
+	found := findingsFor("holdfast_simple_tokens 1.2e+06\n", "", "holdfast_simple_tokens 60000\n")
 	expect(t, found, "many-tokens",
 		"The cluster stores 1200000 simple tokens; a client probably logs in for every call.")
 	if len(found) != 1 {
@@ -193,10 +172,10 @@ func TestEventsAreJudgedByWindow(t *testing.T) {
 		{month, fmt.Sprintf(gaps, 3, 2), "2 gaps in the last 24.0 hours"},
 		{time.Hour, fmt.Sprintf(gaps, 2, 2), "2 gaps since its start"},
 	} {
-		r, f := &findingList{}, &facts{limits: DefaultLimits(), now: time.Unix(1000, 0).Add(c.up)}
-		f.checkMetrics(r, &endpointState{metrics: parseMetrics("process_start_time_seconds 1000\n" + c.metrics)})
+		f := factsOf(answered("a", 1, "process_start_time_seconds 1000\n"+c.metrics))
+		f.now = time.Unix(1000, 0).Add(c.up)
 		got := ""
-		for _, found := range r.sorted() {
+		for _, found := range summarize(f).Findings {
 			got += found.Sentence
 		}
 		if !strings.Contains(got, c.want) || c.want == "" && got != "" {

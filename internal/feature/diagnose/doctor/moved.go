@@ -1,100 +1,72 @@
 package doctor
 
 import (
-	"fmt"
+	"cmp"
 	"slices"
 	"strings"
-
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
 
 // interimSuffix ends the recorded peer URL of a member while another one is still recorded at its new address.
 const interimSuffix = "#moving"
 
-// The advice for members with new addresses, with and without a quorum.
-const (
-	adviceUpdateURL    = "{remedy:record-address}"
-	adviceNewAddresses = "Put the new addresses of all members into --peers or --initial-cluster, on every member. " +
-		"Keep the data directories.\n" +
-		"Restart every member with --new-addresses. That needs no quorum, and loses no write.\n" +
-		"Check again, and remove the flag when the cluster is healthy: \"holdfast status\"."
-	adviceAddressTaken = "Keep {name} running. If member {holder} has its data, start it at its own new address " +
-		"with --new-addresses. Then check again: \"holdfast status\".\n" +
-		"{remedy:remove}"
-	// Only a member itself knows that it has moved, so it must be asked.
-	adviceAskNewAddress = "If a machine has a new address, give it to its member and to --endpoints. "
-)
-
-// newPeerURLs returns the peer URLs in the member's settings if the cluster has recorded others, or else "".
-func (m *endpointState) newPeerURLs() string {
-	return strings.Join(m.metrics.values("holdfast_peer_urls_unrecorded", "urls"), ",")
+// recordedURLs returns the peer URLs that the cluster has recorded for the member.
+func (m *member) recordedURLs() string {
+	if !m.listed {
+		return "its peer URLs"
+	}
+	return strings.Join(m.peerURLs, ", ")
 }
 
-// foundAt returns the unrecorded peer URLs at which other members reach the one with a hexadecimal id, or else "".
-func (f *facts) foundAt(id string) string {
-	for _, m := range f.responding() {
-		for _, s := range m.metrics {
-			urls := s.labels["urls"]
-			if s.name == "holdfast_peer_moved" && s.labels["To"] == id && urls != f.peerURLs(id) {
-				return urls
-			}
+// foundAt returns the unrecorded peer URLs at which other members reach m, or else "".
+func (f *facts) foundAt(m *member) string {
+	for _, other := range f.responding() {
+		if urls := other.metrics.peer(m.id).foundAt; urls != "" && urls != m.recordedURLs() {
+			return urls
 		}
 	}
 	return ""
 }
 
-// hasMoved reports whether the member with a hexadecimal id says that it has new peer URLs.
-func (f *facts) hasMoved(id string) bool {
-	return slices.ContainsFunc(f.responding(), func(m *endpointState) bool {
-		return fmt.Sprintf("%x", m.id) == id && m.newPeerURLs() != ""
-	})
-}
+// hasMoved reports whether the member says that it has new peer URLs.
+func (m *member) hasMoved() bool { return m.responded() && m.metrics.newPeerURLs != "" }
+
+func (m *member) hasInterimURL() bool { return strings.HasSuffix(m.recordedURLs(), interimSuffix) }
 
 // checkMoved reports members that are not reached at their recorded peer URLs, and have others. A difference alone is
 // no finding, because both URLs may lead to the member.
-func (f *facts) checkMoved(r *findingList, members []*endpointState) {
-	for _, m := range members {
-		if m.newPeerURLs() == "" {
-			continue
-		}
-		id := fmt.Sprintf("%x", m.id)
-		cut := func(other *endpointState) bool { return m.hasLost(other) && other.hasLost(m) }
-		detours := func(other *endpointState) bool { return other.metrics.on("holdfast_peer_detour", "To", id) }
-		interim := strings.HasSuffix(f.peerURLs(id), interimSuffix)
-		if !m.hasQuorum() || slices.ContainsFunc(members, cut) {
+func (f *facts) checkMoved(r *findingList, members []*member) {
+	for _, m := range filter(members, (*member).hasMoved) {
+		detours := func(other *member) bool { return other.metrics.peer(m.id).detour.yes() }
+		if !m.hasQuorum() || slices.ContainsFunc(members, m.isCutFrom) {
 			f.addMoved(r, "member-moved", m, members)
-		} else if interim || f.foundAt(id) != "" || slices.ContainsFunc(members, detours) {
+		} else if m.hasInterimURL() || f.foundAt(m) != "" || slices.ContainsFunc(members, detours) {
 			f.addMoved(r, "peer-url-outdated", m, members)
 		}
 	}
-	for _, member := range f.members { // one that cannot reach the others may not serve clients yet
-		id := fmt.Sprintf("%x", member.ID)
-		if urls := f.foundAt(id); urls != "" && f.stateOf(member.ID) == nil {
-			r.add("member-moved", "name", nameOf(member), "old", f.peerURLs(id), "new", urls)
+	for _, m := range f.members { // one that cannot reach the others may not serve clients yet
+		if urls := f.foundAt(m); urls != "" && !m.responded() {
+			r.add("member-moved", m, "old", m.recordedURLs(), "new", urls)
 		}
 	}
 }
 
 // addMoved adds a finding about the moved member m, with a remedy that works. "member update" needs a quorum, and an
 // address at which no other member is recorded.
-func (f *facts) addMoved(r *findingList, finding string, m *endpointState, members []*endpointState) {
-	id, urls := fmt.Sprintf("%x", m.id), strings.Split(m.newPeerURLs(), ",")
-	pairs := []string{"name", f.nameAt(m), "member", id, "old", f.peerURLs(id), "new", m.newPeerURLs()}
-	serving := slices.IndexFunc(members, func(m *endpointState) bool { return m.hasQuorum() && !m.status.IsLearner })
-	holder := slices.IndexFunc(f.members, func(other *pb.Member) bool {
-		isRecorded := func(url string) bool { return slices.Contains(other.PeerURLs, url) }
-		return other.ID != m.id && slices.ContainsFunc(urls, isRecorded)
-	})
-	waits := holder >= 0 && strings.HasSuffix(f.peerURLs(id), interimSuffix)
+func (f *facts) addMoved(r *findingList, id string, m *member, members []*member) {
+	args := []any{"member", m.hexID(), "old", m.recordedURLs(), "new", m.metrics.newPeerURLs}
+	serving := cmp.Or(filter(members, func(m *member) bool { return m.hasQuorum() && !m.status.IsLearner })...)
+	holder := cmp.Or(filter(f.members, func(other *member) bool {
+		return other != m && other.isIn(strings.Split(m.metrics.newPeerURLs, ","))
+	})...)
 	switch {
-	case serving >= 0 && waits && f.hasMoved(fmt.Sprintf("%x", f.members[holder].ID)):
+	case serving != nil && holder != nil && holder.hasMoved() && m.hasInterimURL():
 		// The holder has its own finding. Once its new address is recorded, m finishes by itself.
-	case serving < 0 || holder >= 0 && f.runs(f.members[holder]):
-		r.addAdvised(finding, adviceNewAddresses, pairs...)
-	case holder >= 0: // by its id, because names that follow from addresses are the same for both
-		holderID := fmt.Sprintf("%x", f.members[holder].ID)
-		r.add("address-taken", append(pairs, "holder", holderID, "id", holderID, "other", members[serving].endpoint)...)
+	case serving == nil || holder != nil && holder.runs():
+		r.addAdvised(id, adviceNewAddresses, m, args...)
+	case holder != nil: // by its id, because names that follow from addresses are the same for both
+		args = append(args, "holder", holder.hexID(), "id", holder.hexID(), "other", through{serving})
+		r.add("address-taken", m, args...)
 	default:
-		r.addAdvised(finding, adviceUpdateURL, append(pairs, "other", members[serving].endpoint)...)
+		r.addAdvised(id, adviceUpdateURL, m, append(args, "other", through{serving})...)
 	}
 }

@@ -38,38 +38,25 @@ type Options struct {
 	Quick bool
 }
 
-// endpointState has the observations about one endpoint.
-type endpointState struct {
+// probe is what one endpoint has shown.
+type probe struct {
 	address
-	id           uint64 // of the member, if it has answered
-	advertisedBy string // name of the member that advertises the endpoint, if the user has not given it
-	advertiserID uint64 // id of that member
-	suspected    bool   // an overview says that it is not connected
-	stalled      bool   // it has accepted a connection, and then let the time limit pass
+	triedFor  []uint64 // the members that advertise the endpoint, if the user has not given it
+	suspected bool     // an overview says that they are not connected
+	stalled   bool     // it has accepted a connection, and then let the time limit pass
 
 	err                 error      // why the endpoint does not answer; nil if it does
 	mismatches          []mismatch // why the client's settings do not fit it
 	certificates        []*x509.Certificate
-	requestsCertificate bool // the endpoint requests client certificates
+	requestsCertificate bool // in the handshake
 	loginErr            error
 	denied              []string // information that this user may not read
 	failed              []failedCheck
+	metricsErr          error
+	clockOffset         time.Duration // by how much its clock is ahead of the local one, in whole seconds
 
-	status      *clientv3.StatusResponse
-	memberList  []*etcdserverpb.Member
-	alarms      []*etcdserverpb.AlarmMember
-	authEnabled *bool
-	metrics     samples
-	metricsErr  error
-	unready     []string // failed checks of /readyz
-	hasDate     bool
-	clockOffset time.Duration // by how much its clock is ahead of the local one, with a resolution of one second
-	hash        *clientv3.HashKVResponse
-
-	overview *holdfastpb.OverviewResponse // nil if the member has given none
-	relayed  bool                         // the status is from another member's overview
-	release  string
-	details  *holdfastpb.MemberDetails
+	state      // of the member behind it
+	memberList []*etcdserverpb.Member
 
 	client *clientv3.Client // nil if the member cannot be asked further
 }
@@ -80,48 +67,37 @@ type failedCheck struct {
 }
 
 // serverName returns the name that the certificate must have.
-func (o *endpointState) serverName(c *tls.Config) string {
+func (p *probe) serverName(c *tls.Config) string {
 	if c != nil && c.ServerName != "" {
 		return c.ServerName
 	}
-	if o.network == "unix" {
+	if p.network == "unix" {
 		return "localhost"
 	}
-	return o.hostname()
+	return p.hostname()
 }
 
 // unreachable reports whether the endpoint does not answer.
-func (o *endpointState) unreachable() bool { return o.err != nil }
+func (p *probe) unreachable() bool { return p.err != nil }
 
-func (o *endpointState) responded() bool { return o.status != nil }
-
-// refuses reports whether the endpoint answers, but not with its status.
-func (o *endpointState) refuses() bool { return !o.responded() && o.err == nil }
-
-// leaderless reports whether the member's metrics say that it knows no leader.
-func (o *endpointState) leaderless() bool {
-	led, known := o.metrics.get("etcd_server_has_leader")
-	return known && led == 0
-}
-
-// is reports whether a client URL names the endpoint.
-func (o *endpointState) is(u string) bool {
+// is reports whether a client URL names the address.
+func (a address) is(u string) bool {
 	_, host, _ := strings.Cut(u, "://")
-	return o.endpoint == u || o.host == host
+	return a.endpoint == u || a.host == host
 }
 
 // facts has all observations about a cluster.
 type facts struct {
+	cluster
 	limits          Limits
 	connectionFlags []string
 	defaultEndpoint bool
 	installed       remedy.Fact
-	forConsole      bool // the console replaces endpoints with names by itself
+	forConsole      bool
 	now             time.Time
-	endpoints       []*endpointState
-	members         []*etcdserverpb.Member       // as listed by one of them; empty if no member has answered
-	overview        *holdfastpb.OverviewResponse // the most current one; nil if no member has given one
-	hashRev         int64
+
+	hashRev int64
+	hashes  map[*member]*clientv3.HashKVResponse
 
 	archiveLines []*holdfastpb.LineKeys // nil if nobody was asked for them
 	archiveErr   error
@@ -138,21 +114,6 @@ type largeValue struct {
 	size int64
 }
 
-// responding returns one endpoint for each member that answers.
-func (f *facts) responding() (answering []*endpointState) {
-	for _, o := range f.endpoints {
-		if o.responded() && !slices.ContainsFunc(answering, func(other *endpointState) bool { return other.id == o.id && o.id != 0 }) {
-			answering = append(answering, o)
-		}
-	}
-	return answering
-}
-
-// askable returns those of responding that can be asked further.
-func (f *facts) askable() []*endpointState {
-	return slices.DeleteFunc(f.responding(), func(m *endpointState) bool { return m.client == nil || m.relayed })
-}
-
 // Cluster examines a running cluster. It returns an error only for unusable settings, or that of ctx.
 func Cluster(ctx context.Context, o Options) (*Summary, error) {
 	o.Timeout = cmp.Or(o.Timeout, 5*time.Second)
@@ -167,7 +128,7 @@ func Cluster(ctx context.Context, o Options) (*Summary, error) {
 	if !o.Quick {
 		f.collectHashes(ctx, &o)
 		f.queryClusterData(ctx, &o)
-		if slices.ContainsFunc(f.memberKeys(), hasKey) {
+		if slices.ContainsFunc(f.members, hasKey) {
 			f.askArchiveKeys(ctx, &o)
 		}
 	}
@@ -181,9 +142,9 @@ func Cluster(ctx context.Context, o Options) (*Summary, error) {
 
 // close closes the clients of the endpoints.
 func (f *facts) close() {
-	for _, m := range f.endpoints {
-		if m.client != nil {
-			_ = m.client.Close()
+	for _, p := range f.probes {
+		if p.client != nil {
+			_ = p.client.Close()
 		}
 	}
 }
@@ -197,134 +158,118 @@ func observeMembers(ctx context.Context, o *Options) (*facts, error) {
 	config.Logger = zap.NewNop() // problems are reported as findings
 	f := &facts{limits: o.Limits, connectionFlags: o.ConnectionFlags, defaultEndpoint: o.DefaultEndpoint,
 		installed: o.Installed, now: time.Now()}
-	for _, endpoint := range o.Spec.Endpoints {
-		f.endpoints = append(f.endpoints, &endpointState{address: address{endpoint: endpoint}})
-	}
-	f.observe(ctx, o, config, f.endpoints)
-	for _, m := range f.endpoints {
-		if f.members == nil && len(m.memberList) > 0 {
-			f.members = m.memberList
-		}
-	}
-	f.adopt(f.overviews())
-	f.observe(ctx, o, config, f.addAdvertised(o.Quick))
-	f.adopt(f.overviews())
-	f.addUnreported()
-	for _, m := range f.endpoints {
-		if o.Quick && m.relayed { // such as a learner, which refuses logins; nothing more is needed from it
-			m.failed, m.denied = nil, nil
-		}
-	}
+	f.cluster = explore(o.Spec.Endpoints, o.Quick, func(p *probe) { p.observe(ctx, o, *config) })
 	return f, nil
 }
 
-// addAdvertised adds and returns the client URLs that members advertise and the user has not given. With quick, it leaves out
-// members whose status another member has already passed on. The rest must be asked: they may run behind a partition, and even be
-// the majority.
-func (f *facts) addAdvertised(quick bool) (added []*endpointState) {
-	for _, member := range f.members {
-		r, _ := f.reportOf(member.ID)
-		if quick && statusOf(r) != nil {
-			continue
-		}
-		for _, u := range member.ClientURLs {
-			same := func(o *endpointState) bool { return o.is(u) }
-			if !slices.ContainsFunc(f.endpoints, same) && !slices.ContainsFunc(added, same) {
-				added = append(added, &endpointState{address: address{endpoint: u}, advertisedBy: member.Name, advertiserID: member.ID,
-					suspected: r.GetError() != "" && !r.GetConnected()})
-			}
+// explore lets observe fill a probe for each endpoint, and then for the URLs that members advertise.
+func explore(endpoints []string, quick bool, observe func(*probe)) cluster {
+	given := probesOf(endpoints)
+	parallel.Each(given, func(_ int, p *probe) { observe(p) })
+	c := assemble(given)
+	if advertised := c.untried(quick); advertised != nil {
+		parallel.Each(advertised, func(_ int, p *probe) { observe(p) })
+		c = assemble(append(given, advertised...))
+	}
+	for p, m := range c.behind {
+		if quick && m.responded() && !p.responded() { // such as a learner, which refuses logins
+			p.failed, p.denied = nil, nil
 		}
 	}
-	f.endpoints = append(f.endpoints, added...)
-	return added
+	return c
 }
 
-// observe examines endpoints concurrently.
-func (f *facts) observe(ctx context.Context, o *Options, config *clientv3.Config, endpoints []*endpointState) {
-	parallel.Each(endpoints, func(_ int, m *endpointState) { m.observe(ctx, o, *config) })
+func probesOf(endpoints []string) (probes []*probe) {
+	for _, endpoint := range endpoints {
+		probes = append(probes, &probe{address: address{endpoint: endpoint}})
+	}
+	return probes
 }
 
-// observe fills m with what one endpoint tells. After the connection and /metrics it asks for the overview, Holdfast's single
+// observe fills p with what one endpoint tells. After the connection and /metrics it asks for the overview, Holdfast's single
 // call for the state of all members. Without one, as from etcd or an older release, it uses etcd's API. It starts without a
 // login, because a login needs a quorum and the doctor must work without one.
-func (m *endpointState) observe(ctx context.Context, o *Options, config clientv3.Config) {
-	if !m.probe(ctx, o, config.TLS) {
+func (p *probe) observe(ctx context.Context, o *Options, config clientv3.Config) {
+	if !p.connect(ctx, o, config.TLS) {
 		return
 	}
-	if m.scrape(ctx, o, config.TLS); m.stalled && errors.Is(m.metricsErr, context.DeadlineExceeded) {
-		m.err = errFrozen // each further question would wait as long
+	if p.scrape(ctx, o, config.TLS); p.stalled && errors.Is(p.metricsErr, context.DeadlineExceeded) {
+		p.err = errFrozen // each further question would wait as long
 		return
 	}
-	config.Endpoints = []string{m.endpoint}
+	config.Endpoints = []string{p.endpoint}
 	config.Context = ctx
 	config.DialTimeout = o.Timeout
 	user, password := config.Username, config.Password
 	config.Username, config.Password = "", ""
 	client, err := clientv3.New(config)
 	if err != nil {
-		m.err = err
+		p.err = err
 		return
 	}
-	m.client = client
+	p.client = client
 	defer func() {
-		if m.take(ownReport(m.overview), m.overview); o.Quick && m.overview != nil {
-			m.metricsErr = nil // the report has the metrics
+		if own := readOverview(p.overview); own.responded() {
+			p.state = own
+		}
+		if o.Quick && p.overview != nil {
+			p.metricsErr = nil // the report has the metrics
 		}
 	}()
 	if user == "" {
-		m.queryOverview(ctx, o)
-	} else if m.queryWithoutQuorum(ctx, o, user, password) {
+		p.queryOverview(ctx, o)
+	} else if p.queryWithoutQuorum(ctx, o, user, password) {
 		return
 	}
-	if m.overview != nil {
+	if p.overview != nil {
 		return
 	}
-	timedOut := m.leaderless() || m.queryAuthStatus(ctx, o)
-	if m.err != nil {
+	timedOut := p.leaderless() || p.queryAuthStatus(ctx, o)
+	if p.err != nil {
 		return
 	}
-	if user != "" && !timedOut && (m.authEnabled == nil || *m.authEnabled) {
+	if user != "" && !timedOut && !p.authEnabled.no() {
 		config.Username, config.Password = user, password
-		if !m.logIn(ctx, o, config) {
+		if !p.logIn(ctx, o, config) {
 			return
 		}
 	}
 	if user != "" {
 		// The member may have noticed only now that the quorum is lost.
-		if timedOut && m.queryWithoutQuorum(ctx, o, user, password) {
+		if timedOut && p.queryWithoutQuorum(ctx, o, user, password) {
 			return
 		}
-		if m.queryOverview(ctx, o); m.overview != nil {
+		if p.queryOverview(ctx, o); p.overview != nil {
 			return
 		}
 	}
-	m.queryStatus(ctx, o)
-	m.queryReady(ctx, o, config.TLS)
+	p.queryStatus(ctx, o)
+	p.queryReady(ctx, o, config.TLS)
 	if user != "" && timedOut { // the questions were asked without the user
-		for _, what := range m.denied {
-			m.failed = append(m.failed, failedCheck{what, errNoLogin})
+		for _, what := range p.denied {
+			p.failed = append(p.failed, failedCheck{what, errNoLogin})
 		}
-		m.denied = nil
+		p.denied = nil
 	}
 }
 
 var errNoLogin = errors.New("a login needs a quorum, and the member has none or does not answer in time")
 
-// logIn replaces m.client by one that is logged in, and reports whether that has worked. Only a password that the member has
+// logIn replaces p.client by one that is logged in, and reports whether that has worked. Only a password that the member has
 // rejected is recorded as a failed login. After any other failure it tries the request for the cluster's state that needs no
 // quorum.
-func (m *endpointState) logIn(ctx context.Context, o *Options, config clientv3.Config) bool {
+func (p *probe) logIn(ctx context.Context, o *Options, config clientv3.Config) bool {
 	client, err := clientv3.New(config)
 	switch {
 	case wrongPassword(err):
-		m.loginErr = err
-	case err != nil && m.queryWithoutQuorum(ctx, o, config.Username, config.Password):
+		p.loginErr = err
+	case err != nil && p.queryWithoutQuorum(ctx, o, config.Username, config.Password):
 		return false
 	case err != nil:
-		m.failed = append(m.failed, failedCheck{"its status", fmt.Errorf("it could not check the password: %w", err)})
+		p.failed = append(p.failed, failedCheck{"its status", fmt.Errorf("it could not check the password: %w", err)})
 	}
-	_ = m.client.Close()
-	m.client = client
+	_ = p.client.Close()
+	p.client = client
 	return err == nil
 }
 
@@ -337,8 +282,8 @@ var errFrozen = errors.New("it accepts connections, but sends nothing")
 
 // reachTimeout returns the time limit for the first signs of life. It is short for a member that the others have lost
 // already, because an outage is no time to wait.
-func (m *endpointState) reachTimeout(o *Options) time.Duration {
-	if m.suspected {
+func (p *probe) reachTimeout(o *Options) time.Duration {
+	if p.suspected {
 		return min(o.Timeout, 2*time.Second)
 	}
 	return o.Timeout
@@ -355,87 +300,118 @@ func unauthorised(err error) bool {
 }
 
 // request runs ask with the time limit. It records a refusal or failure under what, to be reported as not examined.
-func request[T any](ctx context.Context, o *Options, m *endpointState, what string, ask func(context.Context) (T, error)) (T, error) {
+func request[T any](ctx context.Context, o *Options, p *probe, what string, ask func(context.Context) (T, error)) (T, error) {
 	ctx, cancel := context.WithTimeout(ctx, o.Timeout)
 	defer cancel()
 	answer, err := ask(ctx)
 	if err != nil && unauthorised(err) {
-		m.denied = append(m.denied, what)
+		p.denied = append(p.denied, what)
 	} else if err != nil {
-		m.failed = append(m.failed, failedCheck{what, err})
+		p.failed = append(p.failed, failedCheck{what, err})
 	}
 	return answer, err
 }
 
-func (m *endpointState) askStatus(ctx context.Context) (*clientv3.StatusResponse, error) {
-	return m.client.Status(ctx, m.endpoint)
+func (p *probe) askStatus(ctx context.Context) (*clientv3.StatusResponse, error) {
+	return p.client.Status(ctx, p.endpoint)
 }
 
 // queryAuthStatus asks whether authentication is enabled. timedOut reports that the time limit expired, for
 // example because the member waits for a leader.
-func (m *endpointState) queryAuthStatus(ctx context.Context, o *Options) (timedOut bool) {
-	answer, err := request(ctx, o, m, "whether authentication is enabled", m.client.AuthStatus)
+func (p *probe) queryAuthStatus(ctx context.Context, o *Options) (timedOut bool) {
+	answer, err := request(ctx, o, p, "whether authentication is enabled", p.client.AuthStatus)
 	if err == nil {
-		m.authEnabled = &answer.Enabled
+		p.authEnabled = tristateOf(answer.Enabled)
 	}
 	code := status.Code(err)
 	timedOut = code == codes.DeadlineExceeded || errors.Is(err, context.DeadlineExceeded)
-	if code == codes.Unavailable || timedOut && m.metricsErr != nil {
+	if code == codes.Unavailable || timedOut && p.metricsErr != nil {
 		// A member without a leader answers with an error of its own. Here, there was no answer at all.
-		m.err = err
+		p.err = err
 	}
 	return timedOut
 }
 
 // queryStatus asks the endpoint for its status, the members and the alarms.
-func (m *endpointState) queryStatus(ctx context.Context, o *Options) {
-	answer, err := request(ctx, o, m, "its status", m.askStatus)
+func (p *probe) queryStatus(ctx context.Context, o *Options) {
+	answer, err := request(ctx, o, p, "its status", p.askStatus)
 	if err != nil {
 		if !unauthorised(err) {
-			m.err = err
+			p.err = err
 		}
 		return
 	}
-	m.status, m.id = answer, answer.Header.MemberId
-	m.memberList, _ = request(ctx, o, m, "the member list", func(ctx context.Context) ([]*etcdserverpb.Member, error) {
-		list, err := m.client.MemberList(ctx, clientv3.WithSerializable())
+	p.status = answer
+	p.memberList, _ = request(ctx, o, p, "the member list", func(ctx context.Context) ([]*etcdserverpb.Member, error) {
+		list, err := p.client.MemberList(ctx, clientv3.WithSerializable())
 		return (*etcdserverpb.MemberListResponse)(list).GetMembers(), err
 	})
-	if m.status.Leader == 0 {
+	if p.status.Leader == 0 {
 		return // the list of alarms waits for a leader
 	}
-	if list, err := request(ctx, o, m, "the alarms", m.client.AlarmList); err == nil {
-		m.alarms = list.Alarms
+	if list, err := request(ctx, o, p, "the alarms", p.client.AlarmList); err == nil {
+		p.alarms = list.Alarms
 	}
 }
 
 // scrape reads /metrics.
-func (m *endpointState) scrape(ctx context.Context, o *Options, c *tls.Config) {
-	switch code, body, ahead, err := m.get(ctx, c, m.reachTimeout(o), "/metrics"); {
+func (p *probe) scrape(ctx context.Context, o *Options, c *tls.Config) {
+	switch code, body, ahead, err := p.get(ctx, c, p.reachTimeout(o), "/metrics"); {
 	case err != nil:
-		m.metricsErr = err
+		p.metricsErr = err
 	case code != http.StatusOK:
-		m.metricsErr = fmt.Errorf("the answer is %d %s", code, http.StatusText(code))
+		p.metricsErr = fmt.Errorf("the answer is %d %s", code, http.StatusText(code))
 	default:
-		m.metrics, m.clockOffset, m.hasDate = parseMetrics(body), ahead, true
+		p.metrics, p.clockOffset = readMetrics(parseMetrics(body)), ahead
 	}
 }
 
 // queryReady reads /readyz of a member that serves its metrics.
-func (m *endpointState) queryReady(ctx context.Context, o *Options, c *tls.Config) {
-	if m.metricsErr != nil || m.leaderless() { // it would wait for a leader
+func (p *probe) queryReady(ctx context.Context, o *Options, c *tls.Config) {
+	if p.metricsErr != nil || p.leaderless() { // it would wait for a leader
 		return
 	}
-	code, body, _, err := m.get(ctx, c, o.Timeout, "/readyz?verbose&exclude=non_learner")
+	code, body, _, err := p.get(ctx, c, o.Timeout, "/readyz?verbose&exclude=non_learner")
 	if err != nil {
-		m.failed = append(m.failed, failedCheck{"whether it is ready", err})
+		p.failed = append(p.failed, failedCheck{"whether it is ready", err})
 	}
 	if code != 503 {
 		return
 	}
+	var failed []string
 	for line := range strings.Lines(body) {
-		if failed, ok := strings.CutPrefix(strings.TrimSpace(line), "[-]"); ok {
-			m.unready = append(m.unready, failed)
+		if check, ok := strings.CutPrefix(strings.TrimSpace(line), "[-]"); ok {
+			failed = append(failed, check)
 		}
 	}
+	p.readiness = readReadiness(failed)
+}
+
+// queryOverview asks for the member's overview as the client's user. If there is none, as with etcd, an older release or a
+// user who is refused, the caller asks through etcd's API and reports those failures.
+func (p *probe) queryOverview(ctx context.Context, o *Options) {
+	ctx, cancel := context.WithTimeout(ctx, o.overviewTimeout())
+	defer cancel()
+	p.overview, _ = holdfastpb.NewOverviewClient(p.client.ActiveConnection()).Get(ctx, &holdfastpb.OverviewRequest{})
+}
+
+// overviewTimeout is the time limit for an overview. The member itself waits three seconds for silent members.
+func (o *Options) overviewTimeout() time.Duration { return o.Timeout + 3*time.Second }
+
+// queryWithoutQuorum asks for the member's view of the cluster with the password in the request, because a login needs a quorum.
+// Only a member without a quorum serves this. checked reports that it has: then p.overview or p.loginErr is set, and p.client is
+// closed.
+func (p *probe) queryWithoutQuorum(ctx context.Context, o *Options, user, password string) (checked bool) {
+	ctx, cancel := context.WithTimeout(ctx, o.overviewTimeout())
+	defer cancel()
+	overview, err := holdfastpb.NewOverviewClient(p.client.ActiveConnection()).GetWithoutQuorum(ctx, &holdfastpb.OverviewPasswordRequest{User: user, Password: password})
+	if err != nil && status.Code(err) != codes.PermissionDenied {
+		return false
+	}
+	if p.overview, p.failed = overview, nil; err != nil {
+		p.loginErr = errors.New(status.Convert(err).Message())
+	}
+	_ = p.client.Close()
+	p.client = nil
+	return true
 }

@@ -10,12 +10,14 @@ import (
 
 func TestPeerLists(t *testing.T) {
 	t.Parallel()
-	f := &facts{members: []*pb.Member{{ID: 1, Name: "a", PeerURLs: []string{"u1"}}, {ID: 2, Name: "b", PeerURLs: []string{"u2"}}}}
 	check := func(a, b *holdfastpb.MemberDetails) []Finding {
-		r := &findingList{}
-		f.endpoints = []*endpointState{{address: address{endpoint: "e1"}, id: 1, details: a}, {address: address{endpoint: "e2"}, id: 2, details: b}}
-		f.checkPeerLists(r, f.endpoints)
-		return r.findings
+		one, other := answered("e1", 1, ""), answered("e2", 2, "")
+		one.details, other.details = a, b
+		one.memberList = []*pb.Member{{ID: 1, Name: "a", PeerURLs: []string{"u1"}},
+			{ID: 2, Name: "b", PeerURLs: []string{"u2"}}}
+		f, r := factsOf(one, other), &findingList{}
+		f.checkPeerLists(r, f.members)
+		return inWords(r)
 	}
 	listing := func(urls ...string) *holdfastpb.MemberDetails { return &holdfastpb.MemberDetails{Peers: urls} }
 	for _, found := range [][]Finding{check(listing("u1", "u2"), listing("u1", "u2")), check(listing(), listing()), check(listing("u1", "u2"), nil), check(nil, nil)} {

@@ -1,7 +1,5 @@
 package doctor
 
-import "holdfast/internal/lib/shell"
-
 // Pinned space is mentioned from minPinnedBytes, if it is one part in pinnedShare of the store. It is no finding,
 // because each backup under load pins some.
 const (
@@ -9,12 +7,9 @@ const (
 	pinnedShare    = 10
 )
 
-const advicePinned = "A backup, a slow read or an archive that is behind keeps {pinned} of compacted data. " +
-	"Let it finish or end it, or free space on the member's disk." + adviceAlarmClears
-
 // pinnedBytes returns the space that readers pin at this member, or 0 if it is not worth mentioning.
-func (m *endpointState) pinnedBytes() int64 {
-	pinned := int64(m.metrics.value("holdfast_pinned_bytes"))
+func (m *member) pinnedBytes() int64 {
+	pinned := m.metrics.pinned.or(0)
 	if pinned < max(minPinnedBytes, m.status.DbSize/pinnedShare) {
 		return 0
 	}
@@ -22,11 +17,11 @@ func (m *endpointState) pinnedBytes() int64 {
 }
 
 // describePinned says which members cannot free disk space because of their readers. It is empty if there are none.
-func describePinned(members []*endpointState) string {
+func describePinned(w renderer, members []*member) string {
 	var places []string
 	for _, m := range members {
 		if pinned := m.pinnedBytes(); pinned > 0 {
-			places = append(places, shell.Size(pinned)+" on "+m.endpoint)
+			places = append(places, w.write(phrase{size(pinned), " on ", m}))
 		}
 	}
 	if len(places) == 0 {

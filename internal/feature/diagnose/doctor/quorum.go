@@ -7,16 +7,14 @@ import (
 	"holdfast/internal/lib/ident"
 )
 
-const adviceJoint = "A change of the voters has not finished, so a majority of the former voters is needed too. "
-
 // voters returns the configuration of the adopted view. In a joint one, the list of members already has the new roles.
 func (f *facts) voters() (v quorum.Voters) {
 	if d := ownReport(f.overview).GetDetails(); len(d.GetOutgoingVoters()) > 0 {
 		return quorum.VotersOf(d.Voters, d.OutgoingVoters)
 	}
 	for _, m := range f.members {
-		if !m.IsLearner {
-			v.Incoming = append(v.Incoming, ident.MemberID(m.ID))
+		if !m.learner {
+			v.Incoming = append(v.Incoming, ident.MemberID(m.id))
 		}
 	}
 	return v
@@ -25,7 +23,7 @@ func (f *facts) voters() (v quorum.Voters) {
 // isUp reports whether the member with an id is known to run.
 func (f *facts) isUp(id ident.MemberID) bool {
 	m := f.member(uint64(id))
-	return m != nil && f.runs(m)
+	return m.listed && m.runs()
 }
 
 // judgeQuorum says whether anybody has a working quorum. All members are judged by the adopted view, so that the
@@ -33,8 +31,8 @@ func (f *facts) isUp(id ident.MemberID) bool {
 func (f *facts) judgeQuorum() quorum.Verdict {
 	views, voters := []quorum.View{{Led: f.hasQuorum()}}, f.voters()
 	for _, m := range f.members {
-		if f.runs(m) {
-			views = append(views, quorum.View{Member: ident.MemberID(m.ID), Voters: voters})
+		if m.runs() {
+			views = append(views, quorum.View{Member: ident.MemberID(m.id), Voters: voters})
 		}
 	}
 	return quorum.Judge(views)
@@ -49,8 +47,8 @@ func (f *facts) votes() (voters int, missing []string) {
 		half.Incoming = all.Outgoing
 	}
 	for _, m := range f.members {
-		if half.Has(ident.MemberID(m.ID)) && !f.runs(m) {
-			missing = append(missing, nameOf(m))
+		if half.Has(ident.MemberID(m.id)) && !m.runs() {
+			missing = append(missing, m.label())
 		}
 	}
 	slices.Sort(missing)
@@ -58,4 +56,6 @@ func (f *facts) votes() (voters int, missing []string) {
 }
 
 // hasQuorum reports whether any member has a leader that confirms its reads.
-func (f *facts) hasQuorum() bool { return slices.ContainsFunc(f.endpoints, (*endpointState).hasQuorum) }
+func (c *cluster) hasQuorum() bool {
+	return slices.ContainsFunc(c.all, (*member).hasQuorum) || slices.ContainsFunc(c.probes, (*probe).hasQuorum)
+}

@@ -120,7 +120,7 @@ func (w *world) overview(of modelMember) *holdfastpb.OverviewResponse {
 }
 
 // answer fills in what the client learns at an endpoint. Each member listens at the URL of the model.
-func (w *world) answer(p *endpointState) {
+func (w *world) answer(p *probe) {
 	p.address, _ = parseEndpoint(p.endpoint, false)
 	i := slices.IndexFunc(w.model, func(m modelMember) bool { return m.url() == p.endpoint })
 	if i < 0 || !w.model[i].running || !w.model[i].reachable {
@@ -129,34 +129,16 @@ func (w *world) answer(p *endpointState) {
 	}
 	if m := w.model[i]; w.of[m.id].refuses {
 		p.denied = []string{"its status"}
-		p.metrics = parseMetrics(w.of[m.id].metrics + fmt.Sprintln("etcd_server_has_leader", min(w.leader(m.side), 1)))
+		led := fmt.Sprintln("etcd_server_has_leader", min(w.leader(m.side), 1))
+		p.metrics = readMetrics(parseMetrics(w.of[m.id].metrics + led))
 	} else {
-		p.overview = w.overview(m)
-		p.take(ownReport(p.overview), p.overview)
+		p.state = readOverview(w.overview(m))
 	}
 }
 
-// examine collects the facts as observeMembers does.
+// examine returns the summary of status, or of doctor.
 func (w *world) examine(quick bool) *Summary {
-	f := &facts{limits: DefaultLimits()}
-	for _, endpoint := range w.given {
-		f.endpoints = append(f.endpoints, &endpointState{address: address{endpoint: endpoint}})
-	}
-	observe := func(probes []*endpointState) {
-		for _, p := range probes {
-			w.answer(p)
-		}
-		f.adopt(f.overviews())
-	}
-	observe(f.endpoints)
-	observe(f.addAdvertised(quick))
-	f.addUnreported()
-	for _, p := range f.endpoints {
-		if quick && p.relayed {
-			p.denied = nil
-		}
-	}
-	return summarize(f)
+	return summarize(&facts{cluster: explore(w.given, quick, w.answer), limits: DefaultLimits()})
 }
 
 // summaries returns those of status, doctor and the console.

@@ -1,71 +1,74 @@
 package doctor
 
 import (
-	"cmp"
-	"context"
-	"errors"
-	"slices"
+	"fmt"
 	"strings"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"holdfast/internal/holdfastpb"
 )
 
-// An overview is what one member knows about its cluster: its own report, and those of the members that it reaches. It
-// needs no quorum. This file asks for overviews and adds them to the facts.
+// This file and readmetrics.go turn what members send into typed facts. No other code reads a member's prose (Y8).
+// An overview is what one member knows about its cluster: its own report, and those of the members that it reaches.
 
-// Summarize derives the summary from an overview alone. connectionFlags are the flags by which a client reaches the
-// cluster, for the commands in the advice.
-func Summarize(overview *holdfastpb.OverviewResponse, connectionFlags []string) *Summary {
-	f := &facts{limits: DefaultLimits(), connectionFlags: connectionFlags, forConsole: true, now: time.Now()}
-	f.adopt([]*holdfastpb.OverviewResponse{overview})
-	f.addUnreported()
-	return summarize(f)
+// state is what a member says about itself. Without a status it has at most metrics.
+type state struct {
+	status      *clientv3.StatusResponse
+	metrics     metrics
+	readiness   readiness
+	alarms      []*pb.AlarmMember
+	authEnabled tristate
+	asksForCert bool // it requests client certificates
+
+	// Only Holdfast has these. overview is nil unless the member has given it to the doctor itself.
+	overview *holdfastpb.OverviewResponse
+	release  string
+	details  *holdfastpb.MemberDetails
 }
 
-// queryOverview asks for the member's overview as the client's user. If there is none, as with etcd, an older release or a
-// user who is refused, the caller asks through etcd's API and reports those failures.
-func (m *endpointState) queryOverview(ctx context.Context, o *Options) {
-	ctx, cancel := context.WithTimeout(ctx, o.overviewTimeout())
-	defer cancel()
-	m.overview, _ = holdfastpb.NewOverviewClient(m.client.ActiveConnection()).Get(ctx, &holdfastpb.OverviewRequest{})
+// readOverview returns the state of the member that has made an overview.
+func readOverview(overview *holdfastpb.OverviewResponse) state {
+	s := readReport(ownReport(overview), overview)
+	s.overview = overview
+	return s
 }
 
-// overviewTimeout is the time limit for an overview. The member itself waits three seconds for silent members.
-func (o *Options) overviewTimeout() time.Duration { return o.Timeout + 3*time.Second }
-
-// queryWithoutQuorum asks for the member's view of the cluster with the password in the request, because a login needs a quorum.
-// Only a member without a quorum serves this. checked reports that it has: then m.overview or m.loginErr is set, and m.client is
-// closed.
-func (m *endpointState) queryWithoutQuorum(ctx context.Context, o *Options, user, password string) (checked bool) {
-	ctx, cancel := context.WithTimeout(ctx, o.overviewTimeout())
-	defer cancel()
-	overview, err := holdfastpb.NewOverviewClient(m.client.ActiveConnection()).GetWithoutQuorum(ctx, &holdfastpb.OverviewPasswordRequest{User: user, Password: password})
-	if err != nil && status.Code(err) != codes.PermissionDenied {
-		return false
+// readReport returns the state in a report, with the alarms of the overview that contains it. It is empty if the report
+// has no status. A fence, which stops writes during a migration, becomes a CORRUPT alarm.
+func readReport(r *holdfastpb.MemberReport, overview *holdfastpb.OverviewResponse) state {
+	status := statusOf(r)
+	if status == nil {
+		return state{}
 	}
-	if m.overview, m.failed = overview, nil; err != nil {
-		m.loginErr = errors.New(status.Convert(err).Message())
+	s := state{status: status, metrics: readMetrics(parseMetrics(r.Metrics)), readiness: readReadiness(r.Unready),
+		authEnabled: tristateOf(overview.AuthEnabled), asksForCert: overview.ClientCertificates,
+		release: r.Release, details: r.Details}
+	for _, a := range overview.Alarms {
+		s.alarms = append(s.alarms, &pb.AlarmMember{MemberID: a.Member, Alarm: pb.AlarmType(a.Type)})
 	}
-	_ = m.client.Close()
-	m.client = nil
-	return true
+	for _, id := range overview.Fences {
+		s.alarms = append(s.alarms, &pb.AlarmMember{MemberID: id, Alarm: pb.AlarmType_CORRUPT})
+	}
+	return s
 }
 
-// ownReport returns the report of the member that has made an overview, or nil.
-func ownReport(overview *holdfastpb.OverviewResponse) *holdfastpb.MemberReport {
+// reportIn returns the report about the member with an id, or nil.
+func reportIn(overview *holdfastpb.OverviewResponse, id uint64) *holdfastpb.MemberReport {
 	for _, r := range overview.GetMembers() {
-		if r.GetMember().GetId() == overview.GetHeader().GetMemberId() {
+		if r.GetMember().GetId() == id {
 			return r
 		}
 	}
 	return nil
+}
+
+// ownReport returns the report of the member that has made an overview, or nil.
+func ownReport(overview *holdfastpb.OverviewResponse) *holdfastpb.MemberReport {
+	return reportIn(overview, overview.GetHeader().GetMemberId())
 }
 
 // statusOf returns the status in a report, or nil if it has none.
@@ -77,172 +80,67 @@ func statusOf(r *holdfastpb.MemberReport) *clientv3.StatusResponse {
 	return (*clientv3.StatusResponse)(s)
 }
 
-// take copies a member's status, metrics and details from its report r into m, and the cluster's alarms from the overview that
-// contains r. It does nothing if the report has no status. A fence, which stops writes during a migration, becomes a CORRUPT
-// alarm.
-func (m *endpointState) take(r *holdfastpb.MemberReport, overview *holdfastpb.OverviewResponse) {
-	s := statusOf(r)
-	if s == nil {
-		return
-	}
-	m.id, m.status, m.metrics, m.unready = s.Header.MemberId, s, parseMetrics(r.Metrics), r.Unready
-	m.release, m.details, m.authEnabled = r.Release, r.Details, &overview.AuthEnabled
-	m.requestsCertificate = m.requestsCertificate || overview.ClientCertificates
-	m.alarms = nil
-	for _, a := range overview.Alarms {
-		m.alarms = append(m.alarms, &pb.AlarmMember{MemberID: a.Member, Alarm: pb.AlarmType(a.Type)})
-	}
-	for _, id := range overview.Fences {
-		m.alarms = append(m.alarms, &pb.AlarmMember{MemberID: id, Alarm: pb.AlarmType_CORRUPT})
-	}
+// hearsay is what a member says about another one. The zero value means that no overview mentions that one.
+type hearsay struct {
+	reported    bool
+	hasStatus   bool
+	connected   bool
+	older       bool          // it runs a release that sends no reports
+	cause       string        // why there is no status
+	lackingRoom string        // why its disk cannot take the cluster's data, while it starts
+	silentFor   time.Duration // 0 if that is unknown
 }
+
+// WaitsForRoom precedes the cause when a starting member says that its disk cannot take the cluster's data. Such a
+// member has no report, so clients match this text, and it must not change.
+const WaitsForRoom = "waiting for disk space: "
+
+// readHearsay reads a report, which may be nil.
+func readHearsay(r *holdfastpb.MemberReport) hearsay {
+	_, lackingRoom, _ := strings.Cut(r.GetError(), WaitsForRoom)
+	return hearsay{reported: r != nil, hasStatus: statusOf(r) != nil, connected: r.GetConnected(), older: r.GetOlder(),
+		cause: r.GetError(), lackingRoom: lackingRoom, silentFor: time.Duration(r.GetSilentNanoseconds())}
+}
+
+// readiness is the outcome of a member's checks of /readyz.
+type readiness struct {
+	failed    []string
+	readFails bool // a linearizable read does
+	outdated  bool // the member reaches a quorum, but refuses reads because another cluster has the keys now
+}
+
+func readReadiness(failed []string) readiness {
+	r := readiness{failed: failed}
+	for _, check := range failed {
+		r.readFails = r.readFails || strings.HasPrefix(check, "linearizable_read")
+		r.outdated = r.outdated || strings.Contains(check, "the keys of this member are out of date")
+	}
+	return r
+}
+
+// filesLacking reads from the errors in a status, which may be nil, why the member cannot create files. Releases up to
+// 0.6.0 tell that in no other way.
+func filesLacking(status *clientv3.StatusResponse) (noInodes, logBlocked bool) {
+	reason := fmt.Sprint((*pb.StatusResponse)(status).GetErrors())
+	return strings.Contains(reason, "inodes"), strings.Contains(reason, "--wal-dir")
+}
+
+func (s *state) responded() bool { return s.status != nil }
 
 // hasQuorum reports whether the member knows a leader, and no read has shown that leader to be gone. A voter remembers a
 // dead leader for an election timeout, and a learner forever.
-func (m *endpointState) hasQuorum() bool {
-	if !m.responded() {
-		forgets := !m.metrics.on("etcd_server_is_learner") || m.metrics.on("holdfast_is_observer")
-		return m.metrics.on("etcd_server_has_leader") && forgets
+func (s *state) hasQuorum() bool {
+	if !s.responded() {
+		forgets := !s.metrics.isLearner.yes() || s.metrics.isObserver.yes()
+		return s.metrics.hasLeader.yes() && forgets
 	}
-	return m.outdated() || m.status.Leader != 0 && !slices.ContainsFunc(m.unready, func(check string) bool { return strings.HasPrefix(check, "linearizable_read") })
+	return s.readiness.outdated || s.status.Leader != 0 && !s.readiness.readFails
 }
 
-// outdated reports whether the member reaches a quorum, but refuses reads because another cluster has the keys now.
-func (m *endpointState) outdated() bool {
-	return slices.ContainsFunc(m.unready, func(check string) bool { return strings.Contains(check, "the keys of this member are out of date") })
-}
+// leaderless reports whether the member's metrics say that it knows no leader.
+func (s *state) leaderless() bool { return s.metrics.hasLeader.no() }
 
-// overviews returns those of all endpoints.
-func (f *facts) overviews() (all []*holdfastpb.OverviewResponse) {
-	for _, m := range f.endpoints {
-		if m.overview != nil {
-			all = append(all, m.overview)
-		}
-	}
-	return all
-}
+func (s *state) quarantined() bool { return s.metrics.quarantined.yes() }
 
-// adopt chooses among several members' views of the cluster the one most likely to be current: that of a member with a quorum, or
-// else of the one with the highest applied index. A recovered history comes before the one that it has replaced.
-// It sets f.overview to that view, and f.members to its member list.
-func (f *facts) adopt(overviews []*holdfastpb.OverviewResponse) {
-	if len(overviews) == 0 {
-		return
-	}
-	var reporters []*endpointState
-	for _, o := range overviews {
-		m := &endpointState{overview: o}
-		m.take(ownReport(o), o)
-		reporters = append(reporters, m)
-	}
-	rank := func(m *endpointState) []uint64 {
-		switch {
-		case !m.responded():
-			return nil
-		case m.replacedAmong(reporters):
-			return []uint64{0}
-		case m.hasQuorum():
-			return []uint64{2}
-		}
-		return []uint64{1, m.status.RaftAppliedIndex}
-	}
-	f.overview = slices.MaxFunc(reporters, func(a, b *endpointState) int {
-		return slices.Compare(rank(a), rank(b))
-	}).overview
-	f.members = nil
-	for _, r := range f.overview.Members {
-		m := r.GetMember()
-		f.members = append(f.members, &pb.Member{ID: m.GetId(), Name: m.GetName(), PeerURLs: m.GetPeerUrls(), ClientURLs: m.GetClientUrls(), IsLearner: m.GetIsLearner()})
-	}
-}
-
-// reportOf returns what is reported about a member, and the overview (one member's view of the cluster) that it comes from. It
-// prefers a report that has the member's status, and among equals that in f.overview. Overviews of other clusters are ignored.
-// Both results may be nil.
-func (f *facts) reportOf(id uint64) (found *holdfastpb.MemberReport, in *holdfastpb.OverviewResponse) {
-	for _, overview := range append([]*holdfastpb.OverviewResponse{f.overview}, f.overviews()...) {
-		if overview.GetHeader().GetClusterId() != f.overview.GetHeader().GetClusterId() {
-			continue
-		}
-		for _, r := range overview.GetMembers() {
-			if r.GetMember().GetId() == id && (found == nil || statusOf(found) == nil && statusOf(r) != nil) {
-				found, in = r, overview
-			}
-		}
-	}
-	return found, in
-}
-
-// addUnreported covers the members that have not answered the doctor themselves, with what other members report about them: their
-// status, or why there is none. That goes into the state of the endpoint at which the member was asked, or into a new one if that
-// is missing or unreachable.
-func (f *facts) addUnreported() {
-	for _, member := range f.members {
-		r, overview := f.reportOf(member.ID)
-		if r == nil || f.stateOf(member.ID) != nil {
-			continue
-		}
-		var at *endpointState // where it was asked
-		for _, m := range f.endpoints {
-			if !m.responded() && f.memberAt(m) == member && (at == nil || m.err == nil) {
-				at = m
-			}
-		}
-		if at != nil && statusOf(r) == nil {
-			continue
-		}
-		if at == nil || at.err != nil {
-			// A member is named by where clients reach it, and one that has not published that by where members do.
-			a, _ := parseEndpoint(cmp.Or(append(slices.Concat(member.ClientURLs, member.PeerURLs), "member "+nameOf(member))...), false)
-			at = &endpointState{address: a, id: member.ID}
-			switch {
-			case statusOf(r) != nil:
-			case r.Older, len(member.ClientURLs) == 0 && !r.Connected: // checkQuorum reports one that has never run
-				continue
-			case r.Connected:
-				at.failed = []failedCheck{{"its status", errors.New(r.Error)}}
-			default:
-				at.err = errors.New(r.Error)
-			}
-			f.endpoints = append(f.endpoints, at)
-		}
-		at.take(r, overview)
-		at.relayed = true
-	}
-}
-
-// memberAt returns the member that m describes: the one with its id, the one for which the doctor has tried the URL, or
-// else the only one that advertises the URL. The result is nil for a given URL that several members advertise, such as
-// a gateway's or localhost.
-func (f *facts) memberAt(m *endpointState) (found *pb.Member) {
-	if member := f.member(cmp.Or(m.id, m.advertiserID)); member != nil {
-		return member
-	}
-	for _, member := range f.members {
-		if slices.ContainsFunc(member.ClientURLs, m.is) {
-			if found != nil {
-				return nil
-			}
-			found = member
-		}
-	}
-	return found
-}
-
-// stateOf returns the state of a member whose status is known, or nil.
-func (f *facts) stateOf(id uint64) *endpointState {
-	for _, m := range f.endpoints {
-		if m.responded() && m.id == id {
-			return m
-		}
-	}
-	return nil
-}
-
-// runs reports whether a member is known to run: it has given its status or its metrics, or is connected to another member.
-func (f *facts) runs(member *pb.Member) bool {
-	r, _ := f.reportOf(member.ID)
-	return f.stateOf(member.ID) != nil || r.GetConnected() || slices.ContainsFunc(f.endpoints, func(m *endpointState) bool {
-		return m.refuses() && m.metrics != nil && f.memberAt(m) == member
-	})
-}
+// diverged reports whether the member has committed entries that a leader lacks. It then takes no part in Raft.
+func (s *state) diverged() bool { return s.metrics.diverged.yes() }

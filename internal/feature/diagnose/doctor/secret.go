@@ -4,69 +4,40 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
 	"holdfast/internal/lib/tlsconf"
 )
 
-// secretConditions are about the cluster's secret and the certificates of clients.
-var secretConditions = []Condition{
-	{"secret-readable", Warning, "Every user on the machine of {endpoint} may read the secret file, and so act as a member or as root.",
-		"Let only the member's user read the file of --secret-file. If others may have read it, change the secret."},
-	{"secrets-differ", Warning, "The members have different secret files: {secrets}.",
-		"Copy the newest file to every member before the next edit. \"holdfast secret status\" shows each member's step."},
-	{"secret-change-unfinished", Warning, "A change of the secret is unfinished: the members still trust the old secret.",
-		"\"holdfast secret status\" shows the next step."},
-	{"client-certificate-ending", Warning, "The certificate of the client {client} expires on {date}.",
-		"Give the client a new certificate, and let it connect again. With a secret, holdfast certificate issue makes one."},
-}
-
-// secret returns what the endpoint's metrics say about its secret file. ok is false if it has none.
-func (m *endpointState) secret() (s tlsconf.Summary, ok bool) {
-	for _, one := range m.metrics {
-		if l := one.labels; one.name == "holdfast_secret_info" {
-			return tlsconf.Summary{Step: l["step"], Signs: l["signs"], Trusts: l["trusts"], Revocations: l["revocations"]}, true
-		}
-	}
-	return s, false
-}
-
-// requiresCertificate reports whether clients need a certificate. A member with a secret asks for one in any case.
-func (m *endpointState) requiresCertificate() bool {
-	_, optional := m.metrics.get("holdfast_secret_info", "certificates_required", "false")
-	return m.requestsCertificate && !optional
-}
-
 // checkOwnSecret reports a secret file that is exposed, and client certificates that end soon.
-func (f *facts) checkOwnSecret(r *findingList, m *endpointState) {
-	if m.metrics.on("holdfast_secret_readable_by_all") {
-		r.add("secret-readable", "endpoint", m.endpoint)
+func (f *facts) checkOwnSecret(r *findingList, m *member) {
+	if m.metrics.secretReadable.yes() {
+		r.add("secret-readable", m)
 	}
-	const ends = "holdfast_client_certificate_end_seconds"
-	for _, client := range m.metrics.values(ends, "client") {
-		if end := time.Unix(int64(m.metrics.value(ends)), 0); end.Sub(f.now) < f.limits.Certificate {
-			r.add("client-certificate-ending", "client", client, "date", formatDate(end))
+	for _, client := range slices.Sorted(maps.Keys(m.metrics.clientEnds)) {
+		if end := time.Unix(m.metrics.clientEnds[client], 0); end.Sub(f.now) < f.limits.Certificate {
+			r.add("client-certificate-ending", nil, "client", client, "date", end)
 		}
 	}
 }
 
-// checkSecrets reports secret files that differ.
-func (f *facts) checkSecrets(r *findingList, members []*endpointState) {
-	known := slices.DeleteFunc(slices.Clone(members), func(m *endpointState) bool { return m.metrics == nil })
-	changing := false
-	values, text := groupBy(known, func(m *endpointState) string {
-		s, ok := m.secret()
-		if !ok {
+// checkSecrets reports secret files that differ, or are being changed.
+func checkSecrets(r *findingList, members []*member) {
+	secrets := groupBy(filter(members, func(m *member) bool { return m.metrics.read }), func(m *member) string {
+		if m.metrics.secret == nil {
 			return "none"
 		}
-		changing = changing || s.Step != tlsconf.StepSingle
-		return s.String()
+		return m.metrics.secret.String()
 	})
-	if len(values) > 1 {
-		r.add("secrets-differ", "secrets", text)
-	} else if changing {
-		r.add("secret-change-unfinished")
+	if len(secrets) > 1 {
+		r.add("secrets-differ", nil, "secrets", secrets)
+	}
+	for _, m := range members {
+		if s := m.metrics.secret; s != nil && s.Step != tlsconf.StepSingle {
+			r.add("secret-change-unfinished", nil)
+		}
 	}
 }
 
@@ -89,18 +60,17 @@ func Secrets(ctx context.Context, o Options) ([]MemberSecret, error) {
 		return nil, f.silenceError("no endpoint lists the members")
 	}
 	var all []MemberSecret
-	for _, member := range f.members {
-		one := MemberSecret{Name: nameOf(member), Problem: "it does not answer at its client URLs"}
-		for _, m := range f.endpoints {
-			if s, ok := m.secret(); ok && m.id == member.ID {
-				one.Summary, one.OldClients, one.Problem = s, m.metrics.values("holdfast_secret_old_client", "client"), ""
-				break
-			}
-			if m.id == member.ID && m.metrics != nil {
-				one.Problem = "it runs without --secret-file"
-			} else if m.id == member.ID || m.advertiserID == member.ID {
-				one.Problem = fmt.Sprintf("%s: %v", m.endpoint, m.whySilent())
-			}
+	for _, m := range f.members {
+		one := MemberSecret{Name: m.label(), Problem: "it does not answer at its client URLs"}
+		switch p, _ := f.attempt(m); {
+		case m.responded() && m.metrics.secret != nil:
+			one.Summary, one.OldClients, one.Problem = *m.metrics.secret, m.metrics.oldClients, ""
+		case m.responded() && m.metrics.read:
+			one.Problem = "it runs without --secret-file"
+		case p != nil:
+			one.Problem = fmt.Sprintf("%s: %v", p.endpoint, p.whySilent())
+		case m.hearsay.cause != "":
+			one.Problem = m.hearsay.cause
 		}
 		all = append(all, one)
 	}

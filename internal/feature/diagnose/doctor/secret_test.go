@@ -41,19 +41,16 @@ func TestSecretAndClientCertificates(t *testing.T) {
 
 func TestSecretsDiffer(t *testing.T) {
 	t.Parallel()
-	at := func(endpoint, metrics string) *endpointState {
-		return &endpointState{address: address{endpoint: endpoint}, metrics: parseMetrics(metrics), requestsCertificate: true}
-	}
-	members := []*endpointState{
-		at("a", `holdfast_secret_info{step="single",signs="1",certificates_required="false"} 1`),
-		at("b", `holdfast_secret_info{step="added",signs="1",trusts="2",certificates_required="true"} 1`),
-		at("c", "other 1"),
-		at("without metrics", ""),
-	}
-	r := &findingList{}
-	(&facts{}).checkSecrets(r, members)
-	expect(t, r.findings, "secrets-differ", "The members have different secret files: none (c), secret 1 (a), secret 1 with 2 added (b).")
-	if members[0].requiresCertificate() || !members[1].requiresCertificate() {
-		t.Error("only the second member requires certificates")
+	metrics := []string{`holdfast_secret_info{step="single",signs="1",certificates_required="false"} 1`,
+		`holdfast_secret_info{step="added",signs="1",trusts="2",certificates_required="true"} 1`, "other 1", ""}
+	found := findingsFor(metrics...)
+	expect(t, found, "secrets-differ",
+		"The members have different secret files: none (c), secret 1 (a), secret 1 with 2 added (b).")
+	absent(t, found, "secret-change-unfinished")
+	for i, want := range []bool{false, true} {
+		p := answered("a", 1, metrics[i])
+		if p.requestsCertificate = true; factsOf(p).member(1).requiresCertificate() != want {
+			t.Error("only the second member requires certificates")
+		}
 	}
 }

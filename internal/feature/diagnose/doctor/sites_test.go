@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
@@ -142,9 +141,9 @@ func TestAdviceToRecover(t *testing.T) {
 		"only observers": {func(s sites) { s.lose(0); s.Header.MemberId = 4 }, "Only observers answer.", "--force"},
 		"without a list": {func(s sites) { s.PeerList = false }, "--force-new-cluster", "holdfast recover"},
 		"following":      {func(s sites) { s.FollowState = "following" }, "--force-new-cluster", "holdfast recover"},
-		"a newer archive": {func(s sites) { s.report(3, archiveAheadGauge+" 9") },
+		"a newer archive": {func(s sites) { s.report(3, "holdfast_archive_ahead_revision 9") },
 			`"holdfast recover --discard-newer"`, "--force-new-cluster"},
-		"the limits of a restore": {func(s sites) { s.report(3, archiveAheadGauge+" 9") },
+		"the limits of a restore": {func(s sites) { s.report(3, "holdfast_archive_ahead_revision 9") },
 			"A restore does not stop the old site", "If the restore fails"},
 	} {
 		s := newSites()
@@ -206,16 +205,12 @@ func TestNewcomerWithoutRoom(t *testing.T) {
 
 // factsOfSides returns what a client knows that reaches one member of each side.
 func factsOfSides(sides ...sites) *facts {
-	f := &facts{limits: DefaultLimits(), now: time.Now()}
+	var probes []*probe
 	for _, s := range sides {
-		m := &endpointState{overview: s.OverviewResponse}
-		m.address, _ = parseEndpoint(ownReport(m.overview).Member.ClientUrls[0], false)
-		m.take(ownReport(m.overview), m.overview)
-		f.endpoints = append(f.endpoints, m)
+		a, _ := parseEndpoint(ownReport(s.OverviewResponse).Member.ClientUrls[0], false)
+		probes = append(probes, &probe{address: a, state: readOverview(s.OverviewResponse)})
 	}
-	f.adopt(f.overviews())
-	f.addUnreported()
-	return f
+	return factsOf(probes...)
 }
 
 // leftOutOfRestore returns a restored cluster, and m3 with the recovered data that it had before.

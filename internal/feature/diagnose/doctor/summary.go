@@ -10,8 +10,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"holdfast/internal/cluster/health"
 	"holdfast/internal/feature/migrate/source"
+	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/shell"
 )
 
@@ -102,10 +102,18 @@ type Fact struct {
 	Text string `json:"text"`
 }
 
+// Summarize derives the summary for the console, from an overview alone. connectionFlags are the flags
+// by which a client reaches the cluster, for the commands in the advice.
+func Summarize(overview *holdfastpb.OverviewResponse, connectionFlags []string) *Summary {
+	return summarize(&facts{cluster: assemble(nil, overview), limits: DefaultLimits(), connectionFlags: connectionFlags,
+		forConsole: true, now: time.Now()})
+}
+
 // summarize derives everything that the tools show from the facts. It sends no requests.
 func summarize(f *facts) *Summary {
-	r := checkAll(f)
-	s := &Summary{Verdict: f.judge(r), Findings: append([]Finding{}, r.findings...), Members: f.listMembers(), Alarms: []Alarm{}, Facts: []Fact{}}
+	found := f.renderer().writeAll(checkAll(f))
+	s := &Summary{Verdict: f.judge(found), Findings: findingsOf(found), Members: f.listMembers(),
+		Alarms: []Alarm{}, Facts: []Fact{}}
 	members := f.responding()
 	if len(members) == 0 {
 		return s
@@ -116,7 +124,7 @@ func summarize(f *facts) *Summary {
 	for _, m := range members {
 		for _, a := range m.alarms {
 			alarm := Alarm{a.Alarm.String(), fmt.Sprintf("%x", a.MemberID)}
-			text := alarm.Type + " on " + f.nameByID(a.MemberID)
+			text := alarm.Type + " on " + f.member(a.MemberID).label()
 			if f.isFence(a) {
 				text = "writes are fenced by a migration"
 			} else if !slices.Contains(s.Alarms, alarm) {
@@ -150,7 +158,7 @@ func summarize(f *facts) *Summary {
 	if marks := f.describeMarks(f.responding()); marks != "" {
 		s.Facts = append(s.Facts, Fact{"Old marks", marks})
 	}
-	if pinned := describePinned(members); pinned != "" {
+	if pinned := describePinned(f.renderer(), members); pinned != "" {
 		s.Facts = append(s.Facts, Fact{"Pinned space", pinned})
 	}
 	if far := f.describeFarLeader(); far != "" {
@@ -164,32 +172,30 @@ func summarize(f *facts) *Summary {
 
 // isFence reports whether an alarm is the fence of a cut-over or a failback, which has an id of its own.
 func (f *facts) isFence(a *pb.AlarmMember) bool {
-	return a.Alarm == pb.AlarmType_CORRUPT && slices.Contains(f.overview.GetFences(), a.MemberID) || source.IsFence(a) && f.member(a.MemberID) == nil
+	return a.Alarm == pb.AlarmType_CORRUPT && slices.Contains(f.overview.GetFences(), a.MemberID) ||
+		source.IsFence(a) && !f.member(a.MemberID).listed
 }
 
 // listMembers returns the members by name; those without one come last. If no member has told who they are, it lists the
 // endpoints that show their metrics.
 func (f *facts) listMembers() []Member {
-	front := highestApplied(withoutDiverged(f.responding()))
-	list := []Member{}
-	for _, member := range f.members {
-		v := Member{ID: fmt.Sprintf("%x", member.ID), Name: member.Name, ClientURLs: member.ClientURLs, PeerURLs: member.PeerURLs, Learner: member.IsLearner}
-		v.Observer = f.observes(member.ID)
-		if m := f.stateOf(member.ID); m != nil {
+	front, list := highestApplied(f.comparable()), []Member{}
+	for _, m := range f.members {
+		v := Member{ID: m.hexID(), Name: m.name, ClientURLs: m.clientURLs, PeerURLs: m.peerURLs, Learner: m.learner,
+			Observer: m.observer}
+		if m.responded() {
 			v.fill(m, front)
 		} else {
-			r, _ := f.reportOf(member.ID)
-			v.Silent, v.Older, v.SilentSeconds = cmp.Or(r.GetError(), "it does not answer"), f.runs(member), time.Duration(r.GetSilentNanoseconds()).Seconds()
-			if v.Older && r == nil {
+			v.Silent, v.Older = cmp.Or(m.hearsay.cause, "it does not answer"), m.runs()
+			if v.SilentSeconds = m.hearsay.silentFor.Seconds(); v.Older && !m.hearsay.reported {
 				v.Silent = "it does not report its state"
 			}
 		}
 		list = append(list, v)
 	}
-	for _, m := range f.endpoints {
-		if _, ours := m.metrics.get("etcd_server_has_leader"); len(f.members) == 0 && (ours || m.responded()) {
-			v := Member{Name: m.endpoint, ClientURLs: []string{m.endpoint}}
-			v.Observer = m.metrics.on("holdfast_is_observer")
+	for _, m := range f.all {
+		if len(f.members) == 0 && (m.metrics.hasLeader.known || m.responded()) {
+			v := Member{Name: m.label(), ClientURLs: []string{m.address.endpoint}, Observer: m.observer}
 			v.fill(m, front)
 			list = append(list, v)
 		}
@@ -205,18 +211,16 @@ func (f *facts) listMembers() []Member {
 
 // fill sets the role, progress, version and disk figures of v from what was observed at m: from its status where there is one,
 // otherwise from its metrics. maxApplied is the highest applied index of all members.
-func (v *Member) fill(m *endpointState, maxApplied uint64) {
-	metric := m.metrics.value
-	hasLeader, isLeader, learner := metric("etcd_server_has_leader") == 1, metric("etcd_server_is_leader") == 1, metric("etcd_server_is_learner") == 1
-	v.Index, v.Version = fmt.Sprintf("%.0f", metric("etcd_server_proposals_committed_total")), m.release
+func (v *Member) fill(m *member, maxApplied uint64) {
+	told := &m.metrics
+	hasLeader, isLeader, learner := told.hasLeader.yes(), told.isLeader.yes(), told.isLearner.yes()
+	v.Index, v.Version = fmt.Sprint(told.committed.or(0)), cmp.Or(m.release, told.release)
 	if s := m.status; s != nil {
 		hasLeader, isLeader, learner = s.Leader != 0, s.Leader == m.id, s.IsLearner
 		v.Index, v.Revision = strconv.FormatUint(s.RaftIndex, 10), strconv.FormatInt(s.Header.Revision, 10)
 		v.Behind, v.Bytes = maxApplied-min(maxApplied, s.RaftAppliedIndex), s.DbSize
 	}
-	if releases := m.metrics.values("holdfast_version", "version"); v.Version == "" && len(releases) > 0 {
-		v.Version = releases[0]
-	} else if v.Version == "" && m.responded() {
+	if v.Version == "" && m.responded() {
 		v.Version = "etcd " + m.status.Version
 	}
 	switch {
@@ -236,16 +240,17 @@ func (v *Member) fill(m *endpointState, maxApplied uint64) {
 	if d := m.details; d != nil {
 		v.Index, v.Term = strconv.FormatUint(d.LastIndex, 10), strconv.FormatUint(d.LastTerm, 10)
 	}
-	v.FreeBytes, v.DiskBytes, v.Started = metric("holdfast_disk_free_bytes"), metric("holdfast_disk_total_bytes"), metric("process_start_time_seconds")
-	v.LagSeconds = m.observerLag().Seconds()
+	// The JSON has 0 for an unknown figure.
+	v.FreeBytes, v.DiskBytes = float64(told.freeBytes.or(0)), float64(told.diskBytes.or(0))
+	v.Started, v.LagSeconds = told.started.or(0), told.observerLag.or(0).Seconds()
 	v.Quarantined, v.Certificates = m.quarantined(), m.ownCertificates()
-	if fault := m.fault(); fault != health.None && !fault.OfLinks() {
-		v.Stalled = fault.String()
+	if m.cannotServe() {
+		v.Stalled = told.fault.String()
 	}
 }
 
 // ownCertificates returns the certificates that the member has reported, or else the one that it has shown.
-func (m *endpointState) ownCertificates() (list []Certificate) {
+func (m *member) ownCertificates() (list []Certificate) {
 	for _, c := range m.details.GetCertificates() {
 		use := "client"
 		if c.Peer {
@@ -254,12 +259,12 @@ func (m *endpointState) ownCertificates() (list []Certificate) {
 		list = append(list, Certificate{use, c.NotAfter, c.Renews})
 	}
 	for _, use := range slices.Sorted(maps.Keys(otherCertificates)) {
-		if end, ok := m.metrics.get("holdfast_member_certificate_end_seconds", "use", use); ok {
-			list = append(list, Certificate{Use: use, Expires: int64(end)})
+		if end, ok := m.metrics.certificateEnds[use]; ok {
+			list = append(list, Certificate{Use: use, Expires: end})
 		}
 	}
-	if m.details == nil && len(m.certificates) > 0 {
-		list = append(list, Certificate{Use: "client", Expires: m.certificates[0].NotAfter.Unix()})
+	if m.details == nil && m.probe != nil && len(m.probe.certificates) > 0 {
+		list = append(list, Certificate{Use: "client", Expires: m.probe.certificates[0].NotAfter.Unix()})
 	}
 	return list
 }
@@ -271,12 +276,11 @@ func (f *facts) backups() Backups {
 		b.Revision = strconv.FormatInt(revision, 10)
 	}
 	for _, m := range f.responding() {
-		b.Ran = max(b.Ran, m.metrics.value("holdfast_backup_time_seconds"))
-		revision := m.metrics.value("holdfast_archive_revision")
-		if until := m.metrics.value("holdfast_archive_time_seconds"); until > b.Until {
-			b.Archive, b.Archived, b.Until = true, strconv.FormatInt(int64(revision), 10), until
+		b.Ran = max(b.Ran, m.metrics.backupTime.or(0))
+		if until := m.metrics.archiveTime; until.above(b.Until) {
+			b.Archive, b.Archived, b.Until = true, fmt.Sprint(m.metrics.archiveRevision.or(0)), until.value
 		}
-		if m.metrics.on("holdfast_archive_failing") {
+		if m.fails("archive-fails") {
 			b.Archive, b.Failing = true, true
 		}
 	}
@@ -288,11 +292,9 @@ func (f *facts) backups() Backups {
 func (f *facts) following() Following {
 	v := Following{State: f.overview.GetFollowState()}
 	for _, m := range f.responding() {
-		behind := m.metrics.value("holdfast_follow_behind_revisions")
-		lag := m.metrics.value("holdfast_follow_lag_seconds")
-		failing := m.metrics.on("holdfast_follow_failing")
-		v.Behind, v.LagSeconds, v.Failing = max(v.Behind, int64(behind)), max(v.LagSeconds, lag), v.Failing || failing
-		v.outdated = v.outdated || m.outdated()
+		v.Behind = max(v.Behind, m.metrics.followBehind.or(0))
+		v.LagSeconds = max(v.LagSeconds, m.metrics.followLag.or(0).Seconds())
+		v.Failing, v.outdated = v.Failing || m.fails("follow-fails"), v.outdated || m.readiness.outdated
 	}
 	return v
 }

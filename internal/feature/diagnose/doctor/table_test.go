@@ -5,6 +5,7 @@ import (
 	"flag"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -33,16 +34,41 @@ func TestTable(t *testing.T) {
 	name := regexp.MustCompile(`^[a-z]+(-[a-z]+)*$`)
 	seen := map[string]bool{}
 	for _, c := range conditions {
-		if !name.MatchString(c.ID) || seen[c.ID] {
-			t.Errorf("the id %q is no name, or stands there twice", c.ID)
+		if !name.MatchString(c.id) || seen[c.id] {
+			t.Errorf("the id %q is no name, or stands there twice", c.id)
 		}
-		seen[c.ID] = true
-		if c.Severity != Warning && c.Severity != Error {
-			t.Errorf("%s: severity %d", c.ID, c.Severity)
+		seen[c.id] = true
+		if c.severity != Warning && c.severity != Error {
+			t.Errorf("%s: severity %d", c.id, c.severity)
 		}
-		for _, text := range []string{c.Sentence, c.Advice} {
+		for _, text := range []string{c.sentence, c.advice} {
 			if text != onlyTheManual && !strings.HasSuffix(text, ".") && !strings.HasSuffix(text, "}") {
-				t.Errorf("%s: this does not end as a sentence does: %s", c.ID, text)
+				t.Errorf("%s: this does not end as a sentence does: %s", c.id, text)
+			}
+		}
+	}
+}
+
+// A condition hides only conditions of the table that are no more severe, so hiding never lowers an exit code.
+func TestHiding(t *testing.T) {
+	t.Parallel()
+	one, other := &member{id: 1}, &member{id: 2}
+	for _, c := range conditions {
+		if c.hides == nil {
+			continue
+		}
+		for _, id := range c.hides.ids {
+			r := &findingList{}
+			r.add(id, one)
+			r.add(id, other)
+			r.add(c.id, one)
+			shown := r.shown()
+			if hidden := conditions[(*r)[0].row]; hidden.severity > c.severity {
+				t.Errorf("the warning %s hides the error %s", c.id, id)
+			}
+			if kept := slices.ContainsFunc(shown, func(f finding) bool { return f.subject == other }); kept !=
+				c.hides.sameMember || len(shown) > 2 {
+				t.Errorf("%s and %s leave %v", c.id, id, shown)
 			}
 		}
 	}
@@ -58,10 +84,10 @@ func TestSections(t *testing.T) {
 		}
 	}
 	for _, c := range conditions {
-		if uses[c.ID] != 1 {
-			t.Errorf("sections.go has %s %d times, not once", c.ID, uses[c.ID])
+		if uses[c.id] != 1 {
+			t.Errorf("sections.go has %s %d times, not once", c.id, uses[c.id])
 		}
-		delete(uses, c.ID)
+		delete(uses, c.id)
 	}
 	if len(uses) > 0 {
 		t.Errorf("sections.go has ids of no condition: %v", uses)
@@ -72,19 +98,19 @@ func TestSections(t *testing.T) {
 func TestOrder(t *testing.T) {
 	t.Parallel()
 	r := &findingList{}
-	r.add("two-stores", "path", "p", "stores", "a and b", "current", "a")
-	r.add("many-leases", "leases", "3")
-	r.add("no-directory", "path", "p")
-	r.add("root-without-password")
-	r.add("root-without-password")
+	r.add("two-stores", nil, "path", "p", "stores", "a and b", "current", "a")
+	r.add("many-leases", nil, "leases", "3")
+	r.add("no-directory", nil, "path", "p")
+	r.add("root-without-password", nil)
+	r.add("root-without-password", nil)
 	var order []string
-	for _, f := range r.sorted() {
+	for _, f := range inWords(r) {
 		order = append(order, f.ID)
 	}
 	if got := strings.Join(order, " "); got != "root-without-password no-directory many-leases two-stores" {
 		t.Errorf("the order is %s", got)
 	}
-	if ExitCode(r.findings) != 2 || ExitCode(r.findings[2:]) != 1 || ExitCode(nil) != 0 {
+	if ExitCode(inWords(r)) != 2 || ExitCode(inWords(r)[2:]) != 1 || ExitCode(nil) != 0 {
 		t.Error("the codes are wrong")
 	}
 }
@@ -136,17 +162,19 @@ type told struct{ ID, Severity, Sentence, Advice string }
 // reach the cluster, and paths are quoted.
 func TestCommandsInAdvice(t *testing.T) {
 	t.Parallel()
-	r := &findingList{connectionFlags: []string{"--endpoints=https://a:2379,https://b:2379", "--cacert=my ca.crt"}}
-	r.add("root-without-password")
-	r.add("quarantined", "endpoint", "https://b:2379", "name", "", "other", "https://b:2379")
-	r.add("etcd-directory", "path", "/the data")
+	r := &findingList{}
+	r.add("root-without-password", nil)
+	r.add("quarantined", nil, "endpoint", "https://b:2379", "name", "", "other", "https://b:2379")
+	r.add("etcd-directory", nil, "path", "/the data")
+	flags := []string{"--endpoints=https://a:2379,https://b:2379", "--cacert=my ca.crt"}
+	found := renderer{connectionFlags: flags}.writeAll(r)
 	for i, want := range []string{
 		`"holdfast user passwd root --endpoints=https://a:2379,https://b:2379 --cacert='my ca.crt'"`,
 		`"holdfast member repair --endpoints=https://b:2379 --cacert='my ca.crt'"`,
 		`"holdfast import '/the data' --data-dir='/the data.holdfast'"`,
 	} {
-		if !strings.Contains(r.findings[i].Advice, want) {
-			t.Errorf("%q lacks %s", r.findings[i].Advice, want)
+		if !strings.Contains(found[i].Advice, want) {
+			t.Errorf("%q lacks %s", found[i].Advice, want)
 		}
 	}
 }

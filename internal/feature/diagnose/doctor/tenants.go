@@ -22,7 +22,7 @@ type TenantLimit struct {
 const shownTenantLimits = 5
 
 // tenantLimits merges the members' warnings, and keeps the worst for each limit of a tenant. Reached limits come first.
-func tenantLimits(members []*endpointState) (all []TenantLimit) {
+func tenantLimits(members []*member) (all []TenantLimit) {
 	for _, m := range members {
 		for _, w := range m.details.GetTenantWarnings() {
 			all = append(all, TenantLimit{w.Tenant, w.Limit, w.Reached, w.Text, w.Used})
@@ -49,7 +49,7 @@ func reachedFirst(a, b TenantLimit) int {
 	return 1
 }
 
-func tenantCount(members []*endpointState) (count int64) {
+func tenantCount(members []*member) (count int64) {
 	for _, m := range members {
 		count = max(count, m.details.GetTenants())
 	}
@@ -70,15 +70,9 @@ func describeTenants(count int64, limits []TenantLimit) string {
 
 // checkTenants reports the members of a shared cluster that do not compact by time. Any of them may become the leader,
 // whose setting counts. A number of revisions bounds no bytes, and tenants may not compact.
-func checkTenants(r *findingList, members []*endpointState) {
-	var without []string
-	for _, m := range members {
-		period, reported := m.metrics.get("holdfast_setting", "name", "auto-compaction-retention")
-		if reported && period == 0 && !m.metrics.on("holdfast_is_observer") {
-			without = append(without, m.endpoint)
-		}
-	}
+func checkTenants(r *findingList, members []*member) {
+	without := filter(members, func(m *member) bool { return m.metrics.compactsByTime.no() && !m.observer })
 	if len(without) > 0 && tenantCount(members) > 0 {
-		r.add("tenants-without-compaction", "endpoints", enumerate(without))
+		r.add("tenants-without-compaction", nil, "endpoints", without)
 	}
 }

@@ -7,22 +7,21 @@ import (
 	"testing"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"holdfast/internal/holdfastpb"
 )
 
 // withTenants returns the summary of a cluster whose members compact by a period, and report details.
 func withTenants(period int, details ...*holdfastpb.MemberDetails) *Summary {
-	f := &facts{limits: DefaultLimits()}
+	var probes []*probe
 	for i, d := range details {
 		id, name := uint64(i+1), fmt.Sprint("m", i+1)
-		f.members = append(f.members, &pb.Member{ID: id, Name: name, ClientURLs: []string{name}})
-		f.endpoints = append(f.endpoints, &endpointState{address: address{endpoint: name}, id: id, details: d,
-			status:  &clientv3.StatusResponse{Header: &pb.ResponseHeader{MemberId: id}, Leader: 1},
-			metrics: parseMetrics(fmt.Sprintf("holdfast_setting{name=\"auto-compaction-retention\"} %d\n", period))})
+		probes = append(probes, answered(name, id,
+			fmt.Sprint(`holdfast_setting{name="auto-compaction-retention"} `, period)))
+		probes[i].details = d
+		probes[0].memberList = append(probes[0].memberList, &pb.Member{ID: id, Name: name, ClientURLs: []string{name}})
 	}
-	return summarize(f)
+	return summarize(factsOf(probes...))
 }
 
 // The summary names each limit once, with the worst that a member reports, and the verdict stays as it is.

@@ -58,33 +58,33 @@ var shownByMetrics = []string{"quarantined", "diverged", "member-disk-full", "me
 // judge condenses the sorted findings into the verdict: the cluster's health, one sentence, and the steps for the finding to act
 // on first. That is the first one that occurs in a list of priorities, which depends on whether there is a leader and whether any
 // member answers; otherwise the most severe.
-func (f *facts) judge(r *findingList) Verdict {
+func (f *facts) judge(all []written) Verdict {
 	v := Verdict{Health: Healthy, Sentence: f.describeVotes(), Steps: []Step{}}
 	v.Source, v.AgeSeconds = f.describeSource()
 	v.Sentence, v.Source = shell.Text(v.Sentence), shell.Text(v.Source)
-	if len(r.findings) == 0 {
+	if len(all) == 0 {
 		return v
 	}
-	first, priorities := r.findings[0], urgent
-	leaderless := !f.hasQuorum() && (r.find("no-quorum") != nil || r.find("no-leader") != nil)
+	first, priorities := all[0], urgent
+	leaderless := !f.hasQuorum() && (find(all, "no-quorum") != nil || find(all, "no-leader") != nil)
 	if leaderless {
 		priorities = []string{"foreign-peer", "cluster-mismatch", "member-moved", "no-quorum", "no-leader"}
 	}
 	if len(f.responding()) == 0 { // the operator must get in first
 		priorities = slices.Concat([]string{"peer-port", "login-failed", "not-allowed"}, priorities)
-		if r.find("quarantined") != nil {
+		if find(all, "quarantined") != nil {
 			priorities = append([]string{"quarantined"}, priorities...)
 		}
 	}
 	priorities = slices.Concat(splitByRecovery, priorities)
 	// The usual advice for a lost quorum could destroy the only copy of a diverged member's writes.
 	for _, id := range append([]string{"diverged"}, priorities...) {
-		if found := r.find(id); found != nil {
+		if found := find(all, id); found != nil {
 			first = *found
 			break
 		}
 	}
-	v.Finding, v.Steps = first.ID, r.steps[first]
+	v.Finding, v.Steps = first.ID, first.steps
 	if first.ID != "certificate-ended" && f.peerCertificateExpired() { // no other step helps before this one
 		v.Steps = append([]Step{{Text: advicePeersExpired}}, v.Steps...)
 	}
@@ -109,24 +109,25 @@ func (f *facts) judge(r *findingList) Verdict {
 		v.Sentence = first.Sentence
 	case v.Sentence == "" || slices.Contains([]string{"no-quorum", "cluster-mismatch", "foreign-peer", "member-disk-full", "member-stalled", "link-cut"}, first.ID):
 		v.Sentence = first.Sentence
-	case first.ID != "member-silent" || len(r.steps[first]) == 1:
+	case first.ID != "member-silent" || len(first.steps) == 1:
 		v.Sentence = first.Sentence + " " + v.Sentence
 	}
 	if !leaderless && f.writesStall() {
 		v.Sentence += " Too few voting members are left: nothing can be written."
 	}
-	if other := r.find("no-leader"); leaderless && len(f.responding()) == 0 && other != nil && *other != first {
+	other := find(all, "no-leader")
+	if leaderless && len(f.responding()) == 0 && other != nil && other.Finding != first.Finding {
 		v.Sentence = other.Sentence + " " + v.Sentence
 	}
-	v.Next = r.next[first]
+	v.Next = first.next
 	return v
 }
 
 // find returns the finding with an id that has the most detailed advice, or nil.
-func (r *findingList) find(id string) (found *Finding) {
-	for i, f := range r.findings {
-		if f.ID == id && (found == nil || len(r.steps[f]) > len(r.steps[*found])) {
-			found = &r.findings[i]
+func find(all []written, id string) (found *written) {
+	for i, one := range all {
+		if one.ID == id && (found == nil || len(one.steps) > len(found.steps)) {
+			found = &all[i]
 		}
 	}
 	return found
@@ -161,17 +162,17 @@ func (f *facts) describeSource() (text string, ageSeconds float64) {
 	if len(members) == 0 {
 		return "", 0
 	}
-	m := f.stateOf(f.overview.GetHeader().GetMemberId())
-	if i := slices.IndexFunc(members, (*endpointState).hasQuorum); i >= 0 && (m == nil || !m.hasQuorum()) {
+	m := f.reporter()
+	if i := slices.IndexFunc(members, (*member).hasQuorum); i >= 0 && !(m.responded() && m.hasQuorum()) {
 		m = members[i]
-	} else if m == nil {
+	} else if !m.responded() {
 		m = members[0]
 	}
 	if m.hasQuorum() {
-		return fmt.Sprintf("Current, as %s sees it at revision %d.", f.nameAt(m), m.status.Header.Revision), 0
+		return fmt.Sprintf("Current, as %s sees it at revision %d.", m.label(), m.status.Header.Revision), 0
 	}
 	age := time.Duration(m.details.GetLeaderlessNanoseconds())
-	text = fmt.Sprintf("Last known state of %s, at revision %d", f.nameAt(m), m.status.Header.Revision)
+	text = fmt.Sprintf("Last known state of %s, at revision %d", m.label(), m.status.Header.Revision)
 	if at := f.overview.GetRevisionTime(); at > 0 && m.details.GetHadLeader() {
 		text += " (written " + formatAge(f.now.Sub(time.Unix(at, 0))) + " ago)"
 	}
@@ -186,15 +187,4 @@ func (f *facts) describeSource() (text string, ageSeconds float64) {
 		return text + ". It has had no leader for " + formatAge(age) + ".", age.Seconds()
 	}
 	return text + ". It has had no leader since it started " + formatAge(age) + " ago, so this state is older than that.", age.Seconds()
-}
-
-// formatAge is formatDuration with a resolution of one second.
-func formatAge(d time.Duration) string {
-	switch {
-	case d < 2*time.Second:
-		return "1 second"
-	case d < 10*time.Second:
-		return fmt.Sprintf("%d seconds", d/time.Second)
-	}
-	return formatDuration(d)
 }

@@ -81,26 +81,13 @@ func (c model) overview(of modelMember) *holdfastpb.OverviewResponse {
 	return o
 }
 
-// examine collects the facts as observeMembers does, from one endpoint.
+// examine returns the summary for a client with one endpoint.
 func (c model) examine(given modelMember, quick bool) *Summary {
-	f := &facts{limits: DefaultLimits(), now: time.Now(), endpoints: []*endpointState{{address: address{endpoint: given.url()}}}}
-	observe := func(endpoints []*endpointState) {
-		for _, e := range endpoints {
-			e.address, _ = parseEndpoint(e.endpoint, false)
-			m := c[slices.IndexFunc(c, func(m modelMember) bool { return m.url() == e.endpoint })]
-			if !m.running || !m.reachable {
-				e.err = errors.New("unreachable")
-				continue
-			}
-			e.overview = c.overview(m)
-			e.take(ownReport(e.overview), e.overview)
-		}
-		f.adopt(f.overviews())
+	w := &world{model: c, given: []string{given.url()}, of: map[uint64]*traits{}}
+	for _, m := range c {
+		w.of[m.id] = &traits{url: m.url()}
 	}
-	observe(f.endpoints)
-	observe(f.addAdvertised(quick))
-	f.addUnreported()
-	return summarize(f)
+	return w.examine(quick)
 }
 
 // TestVerdictAgainstModel checks the verdict in clusters with random deaths and partitions.
@@ -137,7 +124,11 @@ func TestVerdictAgainstModel(t *testing.T) {
 		if status.Health.ExitCode() == 2 && (doctor.Health != status.Health || !reflect.DeepEqual(doctor.Steps, status.Steps)) {
 			fail("status and doctor disagree")
 		}
-		if whole && (console.Health.ExitCode() == 2 || status.Health.ExitCode() == 2) && !reflect.DeepEqual(console, status) {
+		inConsole := status // a sentence about a member has its name there, in place of its endpoint
+		if status.Finding == "member-silent" || status.Finding == "no-leader" {
+			inConsole.Sentence = console.Sentence
+		}
+		if whole && (console.Health.ExitCode() == 2 || status.Health.ExitCode() == 2) && !reflect.DeepEqual(console, inConsole) {
 			fail("status and the console disagree without a partition")
 		}
 		for _, m := range known {
@@ -365,9 +356,10 @@ func TestMigrationVerdicts(t *testing.T) {
 func TestFaultOfMemberThatRefusesLogin(t *testing.T) {
 	t.Parallel()
 	for fault, want := range map[string]string{"disk-full": "member-disk-full", "log-stalled": "member-stalled"} {
-		m := &endpointState{address: address{endpoint: "http://m1.example:2379"}, err: errors.New("unavailable")}
-		m.metrics = parseMetrics(fmt.Sprintf("etcd_server_has_leader 1\nholdfast_health_fault{fault=%q} 1\n", fault))
-		v := summarize(&facts{limits: DefaultLimits(), endpoints: []*endpointState{m}}).Verdict
+		text := fmt.Sprintf("etcd_server_has_leader 1\nholdfast_health_fault{fault=%q} 1\n", fault)
+		p := answered("http://m1.example:2379", 1, text)
+		p.status, p.err = nil, errors.New("unavailable")
+		v := summarize(factsOf(p)).Verdict
 		if v.Health != Degraded || v.Finding != want {
 			t.Errorf("%s: the verdict is %+v", fault, v)
 		}
