@@ -287,12 +287,12 @@ func TestAdviceFitsTheCause(t *testing.T) {
 	unchanged := func(*holdfastpb.OverviewResponse) {}
 	for bytes, want := range map[string]bool{"5e9": true, "5e5": false} {
 		facts := fmt.Sprint(summary(1, "holdfast_pinned_bytes "+bytes, unchanged).Facts)
-		if strings.Contains(facts, "B on member a; it is freed when backups") != want {
+		if strings.Contains(facts, "B on a; it is freed when backups") != want {
 			t.Errorf("with %s pinned bytes: %s", bytes, facts)
 		}
 	}
 	expect(t, summary(1, "holdfast_live_bytes 1e9\nholdfast_disk_free_bytes 2e10", unchanged).Findings, "history-fills-disk",
-		"History is filling the disk of member a: it takes 8.0 GB, 20 GB are free, and there is no auto-compaction.")
+		"History is filling the disk of a: it takes 8.0 GB, 20 GB are free, and there is no auto-compaction.")
 	absent(t, summary(1, "holdfast_live_bytes 1e9\nholdfast_disk_free_bytes 3e10", unchanged).Findings, "history-fills-disk")
 	v := summary(0, "", func(o *holdfastpb.OverviewResponse) {
 		o.Members[0].Details.Certificates = []*holdfastpb.MemberCertificate{{Peer: true, NotAfter: 1}}
