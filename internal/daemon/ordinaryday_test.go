@@ -1,8 +1,11 @@
 package daemon_test
 
 import (
+	"context"
 	"fmt"
+	"net/http"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -132,6 +135,36 @@ func TestWhichCallsAreRangeDeletions(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A client of the JSON API gives up while its deletion is being applied. The call is still an incident.
+func TestAbandonedRangeDeletionIsRecorded(t *testing.T) {
+	membertest.Virtual(t, func(t *testing.T) {
+		c := membertest.NewCluster(t, 1)
+		var slow atomic.Bool
+		c.Members[0].Options.Env.BeforeApply = func() {
+			if slow.Load() {
+				time.Sleep(time.Second)
+			}
+		}
+		c.Start(c.Members...)
+		s := &smallCluster{night{Cluster: c}, c.Client(c.Members...)}
+		s.fill("/app/", 20, 0)
+		slow.Store(true)
+		ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
+		defer cancel()
+		all := strings.NewReader(`{"key": "AA==", "range_end": "AA=="}`)
+		request, err := http.NewRequestWithContext(ctx, http.MethodPost,
+			"http://"+c.Members[0].ClientAddress+"/v3/kv/deleterange", all)
+		s.must(nil, err)
+		if response, err := membertest.HTTP(t, nil).Do(request); err == nil {
+			t.Fatalf("the client has got an answer: %v", response.Body.Close())
+		}
+		slow.Store(false)
+		if lines := s.incidents(); !strings.Contains(lines, "20 keys were deleted") {
+			t.Errorf("the incidents are %q", lines)
+		}
+	})
 }
 
 // A follower that loses its leader and finds it again has seen no election. etcd's counter does count that.

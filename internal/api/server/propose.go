@@ -7,6 +7,7 @@ import (
 
 	"holdfast/internal/api/access"
 	"holdfast/internal/api/rpcerror"
+	queue "holdfast/internal/cluster/proposal"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/listener"
 	"holdfast/internal/state/auth"
@@ -61,14 +62,16 @@ func (s *Server) proposeBuilt(ctx context.Context, build func() (command.Command
 		if err != nil {
 			return machine.Reply{}, err
 		}
-		reply, err := s.node.Propose(ctx, c)
+		// A client that gives up on a large deletion has still made it, so the record must get the effect.
+		sample := func(reply machine.Reply) { s.stats.SampleEffect(ctx, writeMethods[c.Kind], c.Payload, &reply) }
+		reply, err := s.node.Propose(queue.WithLateReply(ctx, sample), c)
 		switch {
 		case errors.Is(reply.Err, machine.ErrAuthChanged):
 			refused = auth.ErrOldRevision // before it had any effect, so it can be proposed again
 		case errors.Is(reply.Err, machine.ErrFenced) && awaitHold(ctx, s.node):
 			refused = reply.Err // also without effect, and the writes are allowed again
 		default:
-			s.stats.SampleEffect(ctx, writeMethods[c.Kind], c.Payload, &reply)
+			sample(reply)
 			return reply, rpcerror.Outcome(reply, err)
 		}
 	}

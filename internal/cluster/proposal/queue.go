@@ -519,7 +519,7 @@ func (q *Queue) Wait(ctx context.Context, p *Proposal) (machine.Reply, error) {
 		if left && !p.waits && p.Command.Demand != nil {
 			// The write is on its way through the log, so it counts as backlog until it is applied. Otherwise a client
 			// that gives up and tries again could fill the log.
-			p.caller = goneCaller{}
+			p.caller = goneCaller{ctx}
 		} else if left {
 			q.remove(p.Command.Origin.Sequence)
 			p.detached = true

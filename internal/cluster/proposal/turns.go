@@ -168,11 +168,23 @@ func (q *Queue) makeRoom(p *Proposal) (evicted []*Proposal, fits bool) {
 	return evicted, true
 }
 
-// goneCaller takes the place of a caller of Wait that has left.
-type goneCaller struct{}
+type lateKey struct{}
 
-// OnResult drops the result.
-func (goneCaller) OnResult(machine.Reply, error, bool) {}
+// WithLateReply returns a context for Wait. If a client's write is applied after that context has ended, late gets
+// the reply. It must not block.
+func WithLateReply(ctx context.Context, late func(machine.Reply)) context.Context {
+	return context.WithValue(ctx, lateKey{}, late)
+}
+
+// goneCaller takes the place of a caller of Wait that has left.
+type goneCaller struct{ ctx context.Context }
+
+// OnResult drops the result, unless the caller has used WithLateReply.
+func (c goneCaller) OnResult(reply machine.Reply, _ error, _ bool) {
+	if late, wanted := c.ctx.Value(lateKey{}).(func(machine.Reply)); wanted {
+		late(reply)
+	}
+}
 
 // Canceled keeps the command from being proposed again (node.N1).
 func (goneCaller) Canceled() bool { return true }
