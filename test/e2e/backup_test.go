@@ -349,9 +349,10 @@ func TestBackupsOfTwoClustersIntegration(t *testing.T) {
 	b.save("Removed 000003-full.backup.\n", "--keep=1")
 	b.run(0, "000002-full.backup", "backup", "verify", b.dir)
 	b.run(0, "backups of several clusters", "restore", b.dir, "--data-dir", filepath.Join(t.TempDir(), "restored"))
-	_, remove, _ := strings.Cut(servertest.Run(t, "", "backup", b.dir, "--keep=1", "--endpoints", b.server.Endpoint()).Stderr, "remove them with: ")
-	if out, err := exec.Command("sh", "-c", remove).CombinedOutput(); err != nil {
-		t.Fatalf("%s: %s, %v", remove, out, err)
+	warning := servertest.Run(t, "", "backup", b.dir, "--keep=1", "--endpoints", b.server.Endpoint()).Stderr
+	_, left, _ := strings.Cut(warning, "or a recovery: ")
+	if out, err := exec.Command("sh", "-c", "rm -- "+left).CombinedOutput(); err != nil {
+		t.Fatalf("%s: %s, %v", warning, out, err)
 	}
 	if chains, err := backup.List(vfs.Default, b.dir); err != nil || len(chains) != 1 || len(chains[0].Usable()) != 2 {
 		t.Errorf("the directory has %v, %v", chains, err)

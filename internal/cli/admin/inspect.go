@@ -175,7 +175,7 @@ func compareWithStore(out io.Writer, r wal.Report, d *datadir.Dir) error {
 		return err
 	}
 	if mismatch != nil {
-		fmt.Fprintf(out, "It does not belong to the store: %v. Restore both from the same backup.\n", mismatch)
+		fmt.Fprintf(out, "It does not belong to the store: %v.\n", mismatch)
 		return errDamaged
 	}
 	applied, err := db.Applied()

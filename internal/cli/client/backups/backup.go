@@ -259,8 +259,8 @@ func describeForeign(chain backup.Chain, written backup.Header) string {
 	switch name, last := chain[0].Name, lastHeader(chain); {
 	case last.Supersedes(written):
 		return name + " has this cluster's id, but far higher revisions. " +
-			"If \"holdfast recover\" ran at another site, stop the members that this run has backed up: " +
-			"their writes are lost. --keep leaves that backup, and restore makes you choose while it is there."
+			"If \"holdfast recover\" ran at another site, this run has backed up the old site, whose " +
+			"writes are lost. --keep leaves that backup, and restore makes you choose while it is there."
 	case written.Supersedes(last):
 		return name + " has the history from before a recovery or a restore of this cluster. " +
 			"Now restore takes the new backup."
@@ -271,8 +271,8 @@ func describeForeign(chain backup.Chain, written backup.Header) string {
 	}
 }
 
-// prune removes old backups as --keep says. It leaves the chains of other clusters, for which foreign is true, and says
-// how to remove them, unless they supersede the backup written.
+// prune removes old backups as --keep says. It leaves the chains of other clusters, for which foreign is true, and names
+// them, unless they supersede the backup written.
 func (o *backupOptions) prune(ctx context.Context, cmd *cobra.Command, dir *backup.Dir, path string,
 	written backup.Header, foreign func(backup.Chain) bool) (removed []string, err error) {
 	chains := dir.Chains()
@@ -291,15 +291,15 @@ func (o *backupOptions) prune(ctx context.Context, cmd *cobra.Command, dir *back
 		}
 	}
 	if len(left) > 0 {
-		cmdline.Warn(cmd, "--keep leaves the backups of another cluster, or from before a restore or a recovery. "+
-			"When nobody needs them, remove them with: rm -- %s", strings.Join(left, " "))
+		cmdline.Warn(cmd, "--keep leaves the backups of another cluster, or from before a restore or a recovery: %s",
+			strings.Join(left, " "))
 	}
 	removed, locked, err := dir.Prune(ctx, o.keep, foreign)
 	if errors.Is(err, backup.ErrDamaged) {
 		err = fmt.Errorf("%w; the new backup needs that file, so repeat the command with --full", err)
 	}
 	if len(locked) > 0 {
-		cmdline.Warn(cmd, "--keep has left %s and the changes after them, because they need a key that is not given. Remove them yourself when nobody needs them.", strings.Join(locked, ", "))
+		cmdline.Warn(cmd, "--keep has left %s and the changes after them, because they need a key that is not given.", strings.Join(locked, ", "))
 	}
 	return removed, err
 }

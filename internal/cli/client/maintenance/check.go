@@ -94,8 +94,8 @@ func (c *checker) checkPrefixEmpty(ctx context.Context, quote string) error {
 		return cmdline.WithExitCode(cmdline.ExitFailed, err)
 	}
 	if len(resp.Kvs) > 0 && c.from.Diagnoses {
-		return cmdline.WithExitCode(cmdline.ExitBadInput, fmt.Errorf("prefix %q has keys, which would be deleted at the end: choose another with --prefix, or delete them first: %s",
-			c.prefix, shell.ToCluster(c.from.Flags, "del", "--prefix", c.prefix)))
+		return cmdline.WithExitCode(cmdline.ExitBadInput, fmt.Errorf("prefix %q has keys, which would be deleted at the end: choose another with --prefix",
+			c.prefix))
 	}
 	if len(resp.Kvs) > 0 {
 		return cmdline.WithExitCode(cmdline.ExitBadInput, fmt.Errorf("prefix %q has keys. Delete with %setcdctl del --prefix %s%s first", c.prefix, quote, c.prefix, quote))

@@ -23,6 +23,7 @@ import (
 	"holdfast/internal/cli/terminal"
 	"holdfast/internal/cluster/quorum"
 	"holdfast/internal/feature/diagnose/doctor"
+	"holdfast/internal/feature/diagnose/remedy"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/shell"
@@ -292,7 +293,7 @@ func (r *roleChange) say(line string) {
 }
 
 var errNoRoles = errors.New("this endpoint knows no observers: it is an etcd or an earlier Holdfast; " +
-	"upgrade all members, and run \"holdfast upgrade finish\"")
+	"see " + remedy.InManual("operations/upgrade.md"))
 
 // readRoles returns the members with their roles.
 func readRoles(ctx context.Context, client *clientv3.Client, timeout time.Duration) ([]*holdfastpb.Member, error) {

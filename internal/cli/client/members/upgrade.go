@@ -16,6 +16,7 @@ import (
 	"holdfast/internal/cli/connect"
 	"holdfast/internal/cli/output"
 	"holdfast/internal/cli/terminal"
+	"holdfast/internal/feature/diagnose/remedy"
 	"holdfast/internal/holdfastpb"
 )
 
@@ -90,7 +91,7 @@ func describeVersion(cmd *cobra.Command, r *holdfastpb.MachineVersionResponse) s
 	case r.Supported < newest:
 		return text + fmt.Sprintf(" When all members are connected and support version %d, \"holdfast upgrade finish\" raises it.", newest)
 	}
-	return text + fmt.Sprintf(" All members support version %d: run \"holdfast upgrade finish\" when you no longer need to go back to the older release.", newest)
+	return text + fmt.Sprintf(" All members support version %d. ", newest) + remedy.FinishUpgrade.Text(remedy.Shape{})
 }
 
 // machineVersionNotice returns what "endpoint status" adds on standard error about the machine version (the

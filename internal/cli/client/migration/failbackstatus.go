@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"holdfast/internal/cli/terminal"
+	"holdfast/internal/feature/migrate/failback"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/shell"
 )
@@ -28,11 +29,11 @@ func printFailbackStatus(cmd *cobra.Command, w io.Writer, b *holdfastpb.FollowWa
 	switch {
 	case !b.Open && b.Compacted <= b.Revision:
 		fmt.Fprintf(w, "to the etcd %x is closed: its history differs from that of this cluster after revision %d. "+
-			"To go back, restore an etcd from a snapshot of this cluster.\n", b.Target, b.Revision)
+			"%s.\n", b.Target, b.Revision, failback.SeeBackBySnapshot)
 	case !b.Open:
 		fmt.Fprintf(w, "to the etcd %x is closed: it is at revision %d, "+
-			"and this cluster no longer has all changes since. To go back, "+
-			"restore an etcd from a snapshot of this cluster.\n", b.Target, b.Revision)
+			"and this cluster no longer has all changes since. %s.\n",
+			b.Target, b.Revision, failback.SeeBackBySnapshot)
 	case ago > 0 && ago < keepReadyTimeout:
 		fmt.Fprintf(w, "is open: \"follow return\" keeps the etcd %x ready, at revision %d.\n", b.Target, b.Revision)
 	case ago > 0:

@@ -203,10 +203,10 @@ func closedRoles(here *access, name string) []string {
 func (r *run) takesUsers(here *access) error {
 	for _, name := range slices.Sorted(maps.Keys(here.users)) {
 		if replayerName.MatchString(name) {
-			return fmt.Errorf("this cluster has the user %q, and a return needs names of that form at the etcd: delete that user", name)
+			return fmt.Errorf("this cluster has the user %q, and a return needs names of that form at the etcd", name)
 		}
 		if name != root && r.targetAccess.users[name] == nil && len(here.users[name].hash) > 0 && !r.target.takesHashes() {
-			return fmt.Errorf("an etcd 3.4 cannot import the password of the new user %q: add that user at the etcd, with its password, or start the etcd from a new snapshot of this cluster", name)
+			return fmt.Errorf("an etcd 3.4 cannot import the password of the new user %q: add that user at the etcd, with its password", name)
 		}
 	}
 	return nil

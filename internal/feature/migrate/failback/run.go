@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"holdfast/internal/feature/diagnose/remedy"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/throttle"
 )
@@ -321,7 +322,11 @@ func (r *run) compare(ctx context.Context) error {
 	return r.sameKeys(ctx, at)
 }
 
-var errAhead = errors.New("it holds something else, or somebody has written there. Nothing was changed there. Start it from a new snapshot of this cluster")
+// SeeBackBySnapshot ends an error after which the etcd cannot be brought up to date. Its data may still be needed.
+var SeeBackBySnapshot = "See " + remedy.InManual("migration.md#back-by-a-snapshot")
+
+var errAhead = errors.New("it holds something else, or somebody has written there. Nothing was changed there. " +
+	SeeBackBySnapshot)
 
 // watch opens the watch for the revisions that the target lacks.
 func (r *run) watch() {

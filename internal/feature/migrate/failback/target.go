@@ -43,7 +43,8 @@ type target struct {
 type ForeignError struct{ Revision int64 }
 
 func (e *ForeignError) Error() string {
-	return fmt.Sprintf("the etcd has made revision %d by itself: somebody else has written there, or a lease has expired. Nothing has happened to this cluster. Start the etcd again from a new snapshot of this cluster", e.Revision)
+	return fmt.Sprintf("the etcd has made revision %d by itself: somebody else has written there, or a lease has expired. Nothing has happened to this cluster. %s",
+		e.Revision, SeeBackBySnapshot)
 }
 
 // handshake asks the target who it is.

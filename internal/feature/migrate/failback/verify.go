@@ -28,7 +28,8 @@ type DiffersError struct {
 }
 
 func (e *DiffersError) Error() string {
-	return fmt.Sprintf("the etcd is not an earlier state of this cluster: at revision %d the key %q is not the same. Nothing was changed there. Start it from a new snapshot of this cluster", e.Revision, e.Key)
+	return fmt.Sprintf("the etcd is not an earlier state of this cluster: at revision %d the key %q is not the same. Nothing was changed there. %s",
+		e.Revision, e.Key, SeeBackBySnapshot)
 }
 
 // sameKeys compares all keys of both sides at a revision. It only reads, so it is safe on an unknown target.
@@ -58,13 +59,13 @@ var errHistoryGone = errors.New("this cluster has compacted its history beyond t
 // historyGone explains why the cluster cannot tell what came after a revision.
 func (r *run) historyGone(err error, revision int64) error {
 	if errors.Is(err, rpctypes.ErrCompacted) {
-		return fmt.Errorf("the etcd is at revision %d, and %w: start the etcd from a new snapshot of this cluster", revision, errHistoryGone)
+		return fmt.Errorf("the etcd is at revision %d, and %w. %s", revision, errHistoryGone, SeeBackBySnapshot)
 	}
 	return fmt.Errorf("read the keys of this cluster: %w", err)
 }
 
 // errHash means that the hashes differ although every revision was replayed.
-var errHash = errors.New("the hash of all keys is not the same at the etcd: start it from a new snapshot of this cluster")
+var errHash = errors.New("the hash of all keys is not the same at the etcd. " + SeeBackBySnapshot)
 
 // proofTries is how often a hash is asked for while compactions come between.
 const proofTries = 10

@@ -48,7 +48,7 @@ func (g *sourceGuard) mayFence(ctx context.Context, r *source.Remote) (bool, err
 		if isLaterHistory(g.now, latest) {
 			if !g.released.Load() {
 				g.Logger.Error("the former source has replaced this cluster or was restored, so it is not fenced; "+
-					"both may accept writes: stop the one with the outdated data", zap.String("source", r.Endpoint))
+					"both may accept writes", zap.String("source", r.Endpoint))
 			}
 			return false, nil
 		}

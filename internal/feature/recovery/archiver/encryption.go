@@ -80,7 +80,7 @@ func (a *Archiver) checkCanEncrypt(ctx context.Context, before *timelineMatch) e
 	for _, m := range a.Versions().Members {
 		release := strings.TrimPrefix(m.Release, "v")
 		if m.Latest == 0 {
-			return fmt.Errorf("an encrypted line cannot begin while %v is not connected, because its release may not support encryption: start or remove it", m)
+			return fmt.Errorf("an encrypted line cannot begin while %v is not connected, because its release may not support encryption: start it", m)
 		}
 		if slices.ContainsFunc(plainOnlyReleases, func(old string) bool { return strings.HasPrefix(release, old) }) {
 			return fmt.Errorf("an encrypted line cannot begin while %v runs release %s, which does not support encryption: upgrade it", m, release)
