@@ -24,6 +24,8 @@ import (
 	"holdfast/internal/cli/terminal"
 	"holdfast/internal/config"
 	"holdfast/internal/daemon"
+	"holdfast/internal/daemon/wiring"
+	"holdfast/internal/feature/diagnose/remedy"
 	"holdfast/internal/lib/memlimit"
 	"holdfast/internal/lib/platform"
 	"holdfast/internal/lib/shell"
@@ -36,9 +38,15 @@ const (
 	exitRefused = 2 // the configuration is invalid, and no file was changed
 )
 
-// removedMessage is the message of a member that was removed from the cluster.
-const removedMessage = "the cluster has removed this member, so it exits; keep its data directory until you know that the others have everything. " +
-	"To bring this machine back, list it in --peers again and start it; without --peers, add it again (holdfast member add) and start it with an empty data directory and --initial-cluster-state=existing"
+// removedMessage returns the message of a member that was removed from the cluster.
+func removedMessage(c *config.Config) string {
+	const removed = "the cluster has removed this member, so it exits; keep its data directory until you know that " +
+		"the others have everything."
+	if c.ListsPeers() {
+		return removed + " To bring this machine back, list it in --peers again and start it."
+	}
+	return wiring.Adviser{Config: c}.Attach(errors.New(removed), remedy.AddMember).Error()
+}
 
 // serve runs a member until it receives a signal or fails.
 func serve(program string, args []string) int {
@@ -106,7 +114,7 @@ func runMember(ctx context.Context, c config.Config, socketMode fs.FileMode, log
 		}
 		if errors.Is(err, daemon.ErrRemoved) {
 			logRemovalAsEtcd(&c, logger)
-			fail(logger, console, removedMessage)
+			fail(logger, console, removedMessage(&c))
 			// systemd restarts a service that ends before it is ready.
 			_, _ = systemd.SdNotify(false, systemd.SdNotifyReady)
 			return exitOK
@@ -138,7 +146,7 @@ func runMember(ctx context.Context, c config.Config, socketMode fs.FileMode, log
 	err = m.Close()
 	if errors.Is(m.Err(), daemon.ErrRemoved) {
 		logRemovalAsEtcd(&c, logger)
-		report(logger.Warn, console, removedMessage)
+		report(logger.Warn, console, removedMessage(&c))
 		return exitOK // like etcd, so that a service manager does not restart it
 	}
 	if err != nil && m.Err() == nil {

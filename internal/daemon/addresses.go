@@ -14,6 +14,7 @@ import (
 	"holdfast/internal/cluster/survey"
 	"holdfast/internal/config"
 	"holdfast/internal/daemon/wiring"
+	"holdfast/internal/feature/diagnose/remedy"
 	"holdfast/internal/lib/clock"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/shell"
@@ -93,15 +94,14 @@ func (m *Member) warnOfNewAddress() {
 		return
 	}
 	m.logger.Warn(fmt.Sprintf("as far as this member knows, the cluster lists it at %s, but its peer URL is now %s. "+
-		"If the cluster has a quorum, run \"%s\" at another member's endpoint. If not, put all new addresses into "+
-		"--peers or --initial-cluster, and restart every member with --new-addresses",
-		strings.Join(recorded, ","), strings.Join(m.configuredPeerURLs(), ","), m.updateCommand()))
+		"%s %s", strings.Join(recorded, ","), strings.Join(m.configuredPeerURLs(), ","), m.recordAddress(),
+		remedy.Renumber.Text(remedy.Shape{})))
 }
 
-// updateCommand returns the command that records the peer URLs in this member's settings.
-func (m *Member) updateCommand() string {
-	urls := strings.Join(m.configuredPeerURLs(), ",")
-	return shell.Command("holdfast", "member", "update", m.node.MemberID().String(), "--peer-urls="+urls)
+// recordAddress returns the remedy that records the peer URLs in this member's settings.
+func (m *Member) recordAddress() string {
+	return remedy.RecordAddress.Text(remedy.Shape{}, "{member}", m.node.MemberID().String(),
+		"{new}", shell.Quote(strings.Join(m.configuredPeerURLs(), ",")), "{other}", "OTHER")
 }
 
 // findMovedMembers looks for unreachable members at the peer URLs in the settings, until ctx ends. The transport
@@ -184,8 +184,8 @@ func (m *Member) recordPeerURLs(ctx context.Context) {
 		}
 		if err.Error() != reported && ctx.Err() == nil {
 			reported = err.Error()
-			m.logger.Warn("--new-addresses: this member's peer URLs are not recorded yet; will retry. If the others "+
-				"serve and run without the flag, run \""+m.updateCommand()+"\" at one of them", zap.Error(err))
+			m.logger.Warn("--new-addresses: this member's peer URLs are not recorded yet; will retry. "+
+				m.recordAddress(), zap.Error(err))
 		}
 	}
 }
@@ -207,7 +207,7 @@ func (m *Member) recordPeerURLsOnce(ctx context.Context) error {
 	if !slices.Equal(recorded, update.PeerURLs) {
 		err = m.proposeUpdate(ctx, update)
 	}
-	return cmp.Or(err, errors.New("another member is recorded there: start it with --new-addresses, or remove it"))
+	return cmp.Or(err, errors.New("another member is recorded there: \"holdfast status\" names it"))
 }
 
 func (m *Member) proposeUpdate(ctx context.Context, update command.MemberUpdate) error {

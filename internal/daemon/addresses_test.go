@@ -14,6 +14,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"holdfast/internal/daemon"
+	"holdfast/internal/feature/diagnose/remedy"
 	"holdfast/internal/testkit/membertest"
 )
 
@@ -152,7 +153,7 @@ func TestNewAddressMistakes(t *testing.T) {
 		c.Configure(other, "--new-addresses")
 		says(other.Try(), "mount its volume")
 		other.FS = m.FS.(*vfs.MemFS).CrashClone(vfs.CrashCloneCfg{})
-		says(other.Try(), "such as a cloned disk")
+		says(other.Try(), remedy.StartEmpty.Summary())
 
 		m.Stop()
 		m.PeerAddress = m.FreeAddress()

@@ -16,8 +16,8 @@ import (
 	"holdfast/internal/cluster/survey"
 	"holdfast/internal/config"
 	"holdfast/internal/daemon/wiring"
+	"holdfast/internal/feature/diagnose/remedy"
 	"holdfast/internal/lib/ident"
-	"holdfast/internal/lib/shell"
 	"holdfast/internal/lib/throttle"
 	"holdfast/internal/state/member"
 	"holdfast/internal/storage/datadir"
@@ -180,8 +180,9 @@ func (m *Member) findSelf(ctx context.Context, a survey.Answer, list []config.In
 	at := a.From
 	switch {
 	case mine == nil || mine.ID == 0:
-		return 0, fmt.Errorf("the member at %s knows no member with this one's peer URLs (%s): add it first with \"%s\", or "+
-			"correct --initial-cluster", at, config.FormatURLs(me.PeerURLs), shell.Command("holdfast", "member", "add", me.Name, "--peer-urls="+config.FormatURLs(me.PeerURLs)))
+		unknown := fmt.Errorf("the member at %s knows no member with this one's peer URLs (%s): check "+
+			"--initial-cluster", at, config.FormatURLs(me.PeerURLs))
+		return 0, m.place.adviser().Attach(unknown, remedy.AddMember)
 	case len(unlisted) > 0:
 		return 0, fmt.Errorf("--initial-cluster lists %d members, but the cluster has %d: %s is missing from the list; list all members, "+
 			"including this one", len(list), len(a.Members), strings.Join(unlisted, " and "))

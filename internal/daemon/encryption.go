@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 
+	"holdfast/internal/feature/diagnose/remedy"
 	"holdfast/internal/lib/crypt"
 	"holdfast/internal/lib/metric"
 	"holdfast/internal/lib/platform"
@@ -88,7 +89,7 @@ func (m *Member) watchKeys() {
 	failing := metric.Gauge(m.registry, "holdfast_data_directory_key_failing", "1 while a key file or a KMS plugin fails, or KEYS cannot be written, else 0.")
 	if plain {
 		m.logger.Warn("the data directory is not encrypted, because it was made without --encryption-key; " +
-			"to encrypt its data, replace this member by one on a fresh volume")
+			"see " + remedy.InManual("operations/encryption.md#encrypt-an-existing-cluster"))
 	}
 	if m.config.EmptyKeyFlag() {
 		m.logger.Warn("--encryption-key is empty, so neither the data directory nor the archive is encrypted; give it a key, or leave the flag out")

@@ -19,6 +19,7 @@ import (
 	"holdfast/internal/config"
 	"holdfast/internal/daemon/wiring"
 	"holdfast/internal/feature/diagnose/doctor"
+	"holdfast/internal/feature/diagnose/remedy"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/clock"
 	"holdfast/internal/lib/ident"
@@ -49,6 +50,15 @@ func (pl *place) explainRemoval(err error) error {
 	return fmt.Errorf("%w; %w", err, ErrStillListed)
 }
 
+// adviser returns what attaches remedies to the errors of this member.
+func (pl *place) adviser() wiring.Adviser {
+	a := wiring.Adviser{Config: pl.config}
+	if pl.list != nil {
+		a.List = pl.list.List
+	}
+	return a
+}
+
 // surveyClient returns the client that asks other members at their peer ports what they hold.
 func (m *Member) surveyClient() survey.Client {
 	return survey.Client{Dial: m.sockets.dial, TLS: m.certs.peerClientTLS()}
@@ -63,7 +73,8 @@ func (m *Member) starter(dir *datadir.Dir, list []config.InitialMember) *survey.
 		Settings: wiring.SettingsOf(c, list, m.place.url),
 		Dir:      dir, Network: m.surveyClient(), Clock: clock.System(),
 		Obstacle: func(ctx context.Context) error { return wiring.CheckNoArchive(ctx, c, m.fs) },
-		Waiting:  m.startup.waitingFor, Warn: func(why string) { m.logger.Warn(why) },
+		Waiting:  func(why error) { m.startup.waitingFor(m.place.adviser().Advise(why).Error()) },
+		Warn:     func(why error) { m.logger.Warn(m.place.adviser().Advise(why).Error()) },
 	}
 	s.Request = survey.Request{Name: c.Name, URL: m.place.url, Attempt: s.Attempt, MachineMin: machine.Oldest(),
 		MachineMax: cmp.Or(m.env.MachineMax, machine.Latest())}
@@ -138,7 +149,8 @@ func (m *Member) watchForOtherClusters(ctx context.Context) {
 			m.logger.Warn("members still run with the history that the recovery has replaced; they rejoin when they "+
 				"reach this member, and until then writes to them are lost", zap.Strings("other-cluster", urls))
 		default:
-			m.logger.Error("there are two clusters, and clients may write to both: stop the members with the wrong data directory", zap.Strings("other-cluster", urls))
+			m.logger.Error("there are two clusters, and clients may write to both. "+
+				remedy.DropOneCluster.Text(remedy.Shape{}), zap.Strings("other-cluster", urls))
 		}
 	})
 }

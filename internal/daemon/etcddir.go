@@ -33,7 +33,7 @@ func (m *Member) importEtcd(ctx context.Context) error {
 		m.logger.Warn("etcd's keys of the API v2 were left out, because Holdfast has only the API v3; they are in the copy of etcd's files", zap.Int("keys", len(r.V2Keys)), zap.String("example", r.V2Keys[0]))
 	}
 	if kept != "" {
-		m.logger.Info("converted etcd's data directory; remove the copy of etcd's files when you no longer need it", zap.String("copy", kept))
+		m.logger.Info("converted etcd's data directory, and kept a copy of etcd's files", zap.String("copy", kept))
 	}
 	return nil
 }

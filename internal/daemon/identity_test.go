@@ -63,7 +63,7 @@ func testEmptiedMemberIsRefused(t *testing.T) {
 
 	a.FS = vfs.NewMem()
 	for _, start := range []string{"first", "second"} {
-		if why := restartRefused(c, a); !strings.Contains(why, "has run before with another data directory") || !strings.Contains(why, "holdfast member remove") {
+		if why := restartRefused(c, a); !strings.Contains(why, "has run before with another data directory") || !strings.Contains(why, "holdfast member replace") {
 			t.Errorf("the %s start ends with: %s", start, why)
 		}
 	}

@@ -249,6 +249,7 @@ func (m *Member) start(ctx context.Context, o Options) (err error) {
 			err = m.place.explainRemoval(err)
 		}
 		m.shutdown(err)
+		err = m.place.adviser().Advise(err)
 		err = explainOwner(err, uint32(os.Geteuid()), m.config.DataDir, m.config.WALDir)
 	}()
 	m.registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
@@ -528,7 +529,7 @@ func (m *Member) Close() error {
 	m.mu.Lock()
 	if m.mu.closed {
 		defer m.mu.Unlock()
-		return m.mu.err
+		return m.place.adviser().Advise(m.mu.err)
 	}
 	m.mu.closed = true
 	failed := m.mu.err
@@ -537,7 +538,8 @@ func (m *Member) Close() error {
 	}
 	m.mu.Unlock()
 	defer m.interrupt() // releases the context
-	if !m.shutdown(failed) {
+	closed := m.shutdown(failed)
+	if failed = m.place.adviser().Advise(failed); !closed {
 		return errors.Join(failed, ErrStillOpen)
 	}
 	return failed

@@ -77,7 +77,7 @@ func restoreBesideMajority(c *listedCluster, a, b, third *membertest.Member) {
 		c.refused(a, "would begin a cluster of its own")
 		c.greet(b)
 		c.wipe(b, third)
-		c.refused(a, "remove the file "+filepath.Join(o.DataDir, "REFUSED"))
+		c.refused(a, filepath.Join(o.DataDir, "REFUSED")+" keeps this refusal")
 		c.must(os.Remove(filepath.Join(o.DataDir, "REFUSED")))
 		time.Sleep(time.Second)
 		c.Start(b, third, a)

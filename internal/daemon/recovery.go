@@ -55,7 +55,7 @@ func OpenSurvivor(ctx context.Context, c Config, o Options) (_ *Survivor, err er
 	}
 	s.Stopped, err = wiring.OpenStopped(&m.config, wiring.Options{FS: m.fs, Logger: m.logger, Keys: m.keys,
 		Sizes: o.Sizes, Canceled: ctx.Err, Failed: m.fail, Peers: m.place.list.List, ListedURL: m.place.url})
-	return s, err
+	return s, m.place.adviser().Advise(err)
 }
 
 // checkRunsAsOwner refuses to open the directory of another user, whose member could not use the new files.
@@ -84,10 +84,17 @@ func (s *Survivor) Propose(ctx context.Context, choice takeover.Choice) (takeove
 	if s.abandoned = !abandon.Run(waiting, stopGrace, examine, nil); s.abandoned {
 		return takeover.Proposal{}, cmp.Or(s.m.Err(), ctx.Err())
 	}
-	if err != nil {
-		return takeover.Proposal{}, err
+	var p takeover.Proposal
+	if err == nil {
+		p, err = takeover.Decide(facts, choice)
 	}
-	return takeover.Decide(facts, choice)
+	return p, s.m.place.adviser().Advise(err)
+}
+
+// Cancel removes a plan that has not begun, and reports whether there was one.
+func (s *Survivor) Cancel() (found bool, err error) {
+	found, err = s.Stopped.Cancel()
+	return found, s.m.place.adviser().Advise(err)
 }
 
 // Close unlocks the directory.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"holdfast/internal/config"
+	"holdfast/internal/feature/diagnose/remedy"
 	"holdfast/internal/feature/recovery/restore"
 	"holdfast/internal/testkit/membertest"
 	"holdfast/internal/testkit/servertest"
@@ -149,10 +150,10 @@ func TestEmptyMembersBesideRestored(t *testing.T) {
 		c.verdictSays(a, "restore all")
 
 		c.wipe(b, third)
-		c.refused(b, "restore all members")
+		c.refused(b, remedy.FinishRestore.Summary())
 		c.restore(b)
 		c.Start(b)
-		c.refused(third, "restore all members")
+		c.refused(third, remedy.FinishRestore.Summary())
 		third.Config.InitialClusterState = "existing"
 		c.Start(third)
 		for _, m := range c.Members {
@@ -182,7 +183,7 @@ func oneRestoredBesideMajority(c *restorable, a, b, _ *membertest.Member) {
 	a.Launch()
 	c.stopsWith(a, "restored beside a cluster that has a quorum")
 	c.refused(a, "The cluster refuses the data directory")
-	c.refused(a, "To restore the cluster, first stop all members")
+	c.refused(a, remedy.Overrule.Summary())
 	c.greet(b)
 }
 

@@ -162,8 +162,7 @@ func (v *registration) read(ctx context.Context) (s registryState, err error) {
 	s.records = s.records[:s.size]
 	if !slices.ContainsFunc(s.records, func(r record) bool { return r.id == v.id }) {
 		return s, operatorErrorf(ErrFull, "the new cluster under the discovery token %q has %d members, and as many have registered "+
-			"before this one: start fewer, or use a token of their own for them; to add this member to that cluster use "+
-			"\"holdfast member add\" and --initial-cluster-state=existing", v.Token, s.size)
+			"before this one: start fewer, or use a token of their own for them", v.Token, s.size)
 	}
 	return s, nil
 }

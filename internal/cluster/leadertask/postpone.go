@@ -92,6 +92,6 @@ func (c *expiry) reportPostponed() {
 	if len(p.leases) > 0 && (p.warnedAt == 0 || now-p.warnedAt >= time.Minute) {
 		p.warnedAt = now
 		c.Logger.Warn("the expiry of leases is postponed, because a member's disk has no room to delete their keys: "+
-			"free up space, compact, or enlarge the disk", zap.Int("leases", len(p.leases)))
+			"free up space, or enlarge the disk", zap.Int("leases", len(p.leases)))
 	}
 }

@@ -12,17 +12,10 @@ import (
 // failDataLost stops the member because another member knows it with a different data directory. This
 // directory was created later, and lacks the votes and the acknowledged entries of the other one.
 func (p *Peers) failDataLost(why error) {
-	id := p.self
-	if errors.Is(why, transport.ErrRestoredAlone) {
-		p.fail(fmt.Errorf("%w. To restore the cluster, first stop all members, and then restore each, this one "+
-			"too, into an empty directory. To keep the running cluster, move %s away, and replace the member %v like "+
-			"one that has lost its disk", why, p.settings.DataDir, id))
-		return
+	if !errors.Is(why, transport.ErrRestoredAlone) {
+		why = fmt.Errorf("%w, but the data is not in %s: bring it back or correct --data-dir", why, p.settings.DataDir)
 	}
-	p.fail(fmt.Errorf("%w, but the data is not in %s: bring it back or correct --data-dir; if it is lost, "+
-		"remove the member at another one's endpoint (holdfast member remove %v) and add it again "+
-		"(holdfast member add), because a member that has lost writes it acknowledged must not rejoin",
-		why, p.settings.DataDir, id))
+	p.fail(why)
 }
 
 // recordDataLost records in the data directory that the member was stopped by failDataLost, so that

@@ -20,7 +20,7 @@ var (
 	// ErrEmptyMember: the member has joined a cluster, but has not received its data yet.
 	ErrEmptyMember = errors.New("the member has joined a cluster but has not received its data yet, so it cannot start a new cluster")
 	// ErrRemovedMember: the cluster has removed the member. A removed id cannot be used again.
-	ErrRemovedMember = errors.New("the member's own log says that it is removed from the cluster; use another one, or restore a backup")
+	ErrRemovedMember = errors.New("the member's own log says that it is removed from the cluster; use another one")
 )
 
 // Isolate makes a member the only one of its cluster. Call it before Open. It appends to the log configuration changes

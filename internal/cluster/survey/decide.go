@@ -27,6 +27,7 @@ const (
 type Verdict struct {
 	Action Action
 	Why    string // for the operator: why it waits or refuses, or a warning
+	Cause  error  // the causes in cause.go that Why states, or nil
 	Leader string // for Join with a list: whom to ask for admission
 	Term   uint64 // for Serve and Found: the term of the cluster if it runs already, or 0
 
@@ -54,9 +55,8 @@ func Decide(d Directory, s Settings, answers []Answer) (v Verdict) {
 		d.ReplacedBy = by
 	}
 	if obstacle := d.interruptedObstacle(s, answers); obstacle != "" {
-		v = say(Refuse, "an earlier start has begun \"holdfast recover\" and was interrupted, but now %s. To keep "+
-			"their data, move %s away now, and this member joins them; to complete the recovery, stop them first",
-			obstacle, d.Path)
+		v = say(Refuse, "an earlier start has begun \"holdfast recover\" and was interrupted, but now %s",
+			obstacle).because(ErrTwoClusters)
 		v.ReplacedBy = d.ReplacedBy
 		return v
 	}
@@ -67,16 +67,19 @@ func Decide(d Directory, s Settings, answers []Answer) (v Verdict) {
 		return slices.Contains(a.Removed, d.Member) && !d.disregards(a, withData)
 	})
 	switch obstacle := d.planObstacle(s, answers); {
-	case obstacle != "":
+	case obstacle != nil:
 		// A supervisor would repeat the start until the others are silent for a moment. So the plan must go.
-		v = say(Refuse, "the planned recovery is canceled, and nothing was changed, because %s. "+
-			"The next start is an ordinary one", obstacle)
+		v = say(Refuse, "the planned recovery is canceled, and nothing was changed, because %v. "+
+			"The next start is an ordinary one", obstacle).because(obstacle)
 		v.Cancels = true
-	case d.isReplaced() && (!s.Listed || s.Force):
-		v = say(Refuse, "%s; move the directory away, and add the member to the recovered cluster", d.replacement())
+	case d.isReplaced() && s.Listed && s.Force:
+		v = say(Refuse, "%s: leave --force-new-cluster out, and this member rejoins", d.replacement()).because(ErrReplaced)
+	case d.isReplaced() && !s.Listed:
+		v = say(Refuse, "%s", d.replacement()).because(ErrNotAMember, ErrReplaced)
 	case d.isReplaced():
 		if v = enter(d, s, answers, withData); v.Action == Wait {
 			v.Why = d.replacement() + "; " + v.Why
+			v = v.because(ErrReplaced)
 		}
 	case d.Cluster != 0: // the directory holds a member
 		if v = resume(d, s, answers, withData); v.Action == Serve && removed && s.Listed && !s.Force {
@@ -124,7 +127,11 @@ func resume(d Directory, s Settings, answers, withData []Answer) Verdict {
 	cloned := originalAnswers || originalListed
 	switch {
 	case overlap(d.Refusal.URLs, s.URLs) && (s.Force || beginsAlone):
-		return d.refuse("at an earlier start, " + d.Refusal.Cause)
+		v := d.refuse("at an earlier start, " + d.Refusal.Cause)
+		if !s.Force {
+			return v.because(ErrUnwanted)
+		}
+		return v
 	case s.Force && !d.Forced && inPlace && d.servesWithout(sameClusterID):
 		return d.record("--force-new-cluster was refused, because a quorum of the cluster answers without this "+
 			"member (%s), and its writes would be lost: leave the flag out", describe(sameClusterID))
@@ -136,20 +143,19 @@ func resume(d Directory, s Settings, answers, withData []Answer) Verdict {
 		return say(Wait, "--force-new-cluster waits, because one of %s has just heard a leader",
 			describe(sameClusterID))
 	case beginsAlone && len(foreignPeers) > 0:
-		return d.record("this directory was refused, because it would begin a cluster of its own at %s while another one answers (%s), and clients would "+
-			"write to both: %s", s.URLs[0], describe(foreignPeers), s.adviceBeside(foreignPeers, d.Restored))
+		return d.refuseBeside(s.URLs[0], foreignPeers)
 	case cloned && !s.Force && !servedHere && len(stored) > 0 && !overlap(stored, s.URLs):
-		return say(Refuse, "%s has the data of the member at %s, but this one is listed as %s: if it is a copy, such as a cloned disk, start with an "+
-			"empty directory; if disks or names were swapped, swap them back; if the machines have exchanged their "+
-			"addresses, start all members with --new-addresses", d.Path, stored[0], s.URLs[0])
+		return say(Refuse, "%s has the data of the member at %s, but this one is listed as %s: if disks or names were "+
+			"swapped, swap them back", d.Path, stored[0], s.URLs[0]).because(ErrOtherAddress)
 	case d.ServedAt == nil && len(foreignWithOwnID) > 0 && len(sameClusterID) == 0 && !s.Force:
-		return say(Refuse, "the member at %s was restored to a different state than this one (cluster %v), or is still part of the old cluster: restore "+
-			"all members with the commands that \"holdfast restore\" has printed for the first", describe(foreignWithOwnID), d.Cluster)
+		return say(Refuse, "the member at %s was restored to a different state than this one (cluster %v), or is "+
+			"still part of the old cluster", describe(foreignWithOwnID), d.Cluster).because(ErrPartlyRestored)
 	}
 	v := Verdict{Action: Serve, Begins: beginsAlone}
 	if len(foreign) > 0 {
-		v.Why = fmt.Sprintf("another cluster, or one that was bootstrapped separately with the same list, answers at %s: clients that know both may write to both; stop the members "+
-			"that run with the wrong data directory", describe(foreign))
+		v.Why = fmt.Sprintf("another cluster, or one that was bootstrapped separately with the same list, answers at "+
+			"%s: clients that know both may write to both", describe(foreign))
+		v.Cause = ErrTwoClusters
 	}
 	return v
 }
@@ -162,18 +168,17 @@ func bootstrap(d Directory, s Settings, answers, withData []Answer) Verdict {
 		var v Verdict
 		switch me := a.member(s.Member); {
 		case a.Etcd:
-			return say(Refuse, "%s is a member of an etcd cluster: %s. If this member was added to the etcd cluster, remove it there (\"etcdctl member remove\")", a.From, adviceEtcd)
+			return say(Refuse, "%s is a member of an etcd cluster: %s. If this member was added to the etcd cluster, remove it there (\"etcdctl member remove\")", a.From, notWithEtcd)
 		case a.Cluster != s.Cluster && !s.Existing:
 			return say(Refuse, "the member at %s belongs to the cluster %v, but --initial-cluster and --initial-cluster-token of this member make "+
-				"the cluster %v: they must be the same on all members of a new cluster; to join an existing cluster, add this member "+
-				"(holdfast member add) and start it with --initial-cluster-state=existing", a.From, a.Cluster, s.Cluster)
+				"the cluster %v: they must be the same on all members of a new cluster",
+				a.From, a.Cluster, s.Cluster).because(ErrNotAMember)
 		case slices.Contains(a.Removed, s.Member):
-			v = say(Refuse, "the member at %s says that this member (%v) was removed from the cluster: add it again (holdfast member add), "+
-				"and start it with --initial-cluster-state=existing", a.From, s.Member)
+			v = say(Refuse, "the member at %s says that this member (%v) was removed from the cluster",
+				a.From, s.Member).because(ErrNotAMember)
 		case me.hasRun():
-			v = say(Refuse, "the member at %s says that this member (%v) has run before, but its data is not in %s: bring the data back or correct --data-dir; "+
-				"if it is lost, remove the member (holdfast member remove %[2]v) and add it again, or give a new machine its place (holdfast member replace --help), "+
-				"because a member that has lost acknowledged writes must not rejoin", a.From, s.Member, d.Path)
+			v = say(Refuse, "the member at %s says that this member (%v) has run before, but its data is not in %s: "+
+				"bring the data back or correct --data-dir", a.From, s.Member, d.Path).because(ErrDataLost)
 		default:
 			continue
 		}
@@ -188,32 +193,34 @@ func bootstrap(d Directory, s Settings, answers, withData []Answer) Verdict {
 		return join(answers, withData)
 	case len(restored) > 0:
 		return say(Refuse, "the member at %s was restored, but %s is empty, so this member would begin without the "+
-			"restored keys: restore all members from the same snapshot, or correct --data-dir",
-			restored[0].From, d.Path)
+			"restored keys: check --data-dir", restored[0].From, d.Path).because(ErrPartlyRestored)
 	case overlap(d.Witnesses, s.Peers) && len(from(withData, d.Witnesses)) == 0:
 		return say(Refuse, "at an earlier start, the member at %s said that this member has run before with other data, and now it does not answer. A new cluster would "+
-			"serve an empty store, so none is created. If all members were emptied on purpose, start that member first, or remove %s/%s", d.Witnesses[0], d.Path, datadir.WitnessName)
+			"serve an empty store, so none is created. Start that member first. The file %s/%s keeps this refusal",
+			d.Witnesses[0], d.Path, datadir.WitnessName).because(ErrRecorded)
 	}
 	return Verdict{Action: Found}
 }
 
-const adviceEtcd = `members of etcd and Holdfast cannot be mixed in one cluster. Start a new cluster with --follow=<client URLs of the etcd>, ` +
-	`which copies it and can take over without a pause, or stop all its members and make one from its data with "holdfast import"`
+const notWithEtcd = `members of etcd and Holdfast cannot be mixed in one cluster. A new cluster with ` +
+	`--follow=<client URLs of the etcd> copies it and can take over without a pause, and "holdfast import" ` +
+	`converts one whose members are all stopped`
 
-// adviceBeside tells the operator what to do with a directory that was refused, because it would begin a second cluster
-// beside the one that gave these answers.
-func (s *Settings) adviceBeside(answers []Answer, restored bool) string {
+// refuseBeside refuses a directory that would begin a second cluster at url, beside the one that gave these answers.
+func (d *Directory) refuseBeside(url string, answers []Answer) Verdict {
+	why := fmt.Sprintf("this directory was refused, because it would begin a cluster of its own at %s while another "+
+		"one answers (%s), and clients would write to both", url, describe(answers))
 	switch a := answers[0]; {
 	case a.Etcd:
-		return "start etcd here again; " + adviceEtcd
-	case a.Attempt != 0: // if both moved their directories away, the list would found an empty cluster
-		return "that member was starting too, and may be refused as well: keep the directory of exactly one member, and move the others away"
-	case restored && !QuorumAmong(answers).MayServe(): // an empty member could not join it
-		return "no quorum of that cluster answers, so it may be what the restore has left out; keep this directory"
-	case s.Listed:
-		return "move the directory away and start with an empty one, which joins that cluster by itself"
+		return d.record("%s: start etcd here again; %s", why, notWithEtcd)
+	case a.Attempt != 0: // if both started empty, the list would found an empty cluster
+		return d.record("%s: that member was starting too, and may be refused as well, so keep the directory of "+
+			"exactly one member", why).because(ErrUnwanted)
+	case d.Restored && !QuorumAmong(answers).MayServe(): // an empty member could not join it
+		return d.record("%s: no quorum of that cluster answers, so it may be what the restore has left out; keep "+
+			"this directory", why)
 	}
-	return "move the directory away, and let this member join that cluster (holdfast member replace, or member add)"
+	return d.record("%s", why).because(ErrUnwanted)
 }
 
 // record returns a refusal that lasts (V3).
@@ -225,8 +232,7 @@ func (d *Directory) record(format string, args ...any) Verdict {
 }
 
 func (d *Directory) refuse(cause string) Verdict {
-	return say(Refuse, "%s. Only if this directory is to replace that cluster: stop all its members for good, remove the file %s/%s, and start this member again",
-		cause, d.Path, datadir.RefusalName)
+	return say(Refuse, "%s. The file %s/%s keeps this refusal", cause, d.Path, datadir.RefusalName).because(ErrRecorded)
 }
 
 // alone reports whether the directory's member is the only one of its cluster.

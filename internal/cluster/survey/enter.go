@@ -24,7 +24,7 @@ func enter(d Directory, s Settings, answers, withData []Answer) Verdict {
 	unpledged := filter(answers, func(a Answer) bool { return isFounder(a) && a.Pledged != planned })
 	// An observer that has a replaced history, or was seen with data, shows that a cluster exists.
 	missing := filter(silent, func(a Answer) bool {
-		return isFounder(a) || errors.Is(a.Err, errReplaced) || slices.Contains(d.Witnesses, a.From)
+		return isFounder(a) || errors.Is(a.Err, errOldHistory) || slices.Contains(d.Witnesses, a.From)
 	})
 	expects := func(a Answer) bool { return a.member(id) != nil }
 	contradicts := func(a Answer) bool {
@@ -44,11 +44,12 @@ func enter(d Directory, s Settings, answers, withData []Answer) Verdict {
 	case slices.Contains(s.Marked, s.URLs[0]):
 		return say(Wait, "this member is listed as an observer, so it waits until the others have a cluster")
 	case d.Cluster != 0:
-		return say(Wait, noCluster+"%s has the data of a removed member; start it with --force-new-cluster, or move the data away", d.Path)
+		return say(Wait, noCluster+"%s has the data of a removed member", d.Path).because(ErrOnlyOldData)
 	case len(differing) > 0:
 		return say(Wait, "a new cluster needs the same list and --initial-cluster-token on every member; they differ at %s", describe(differing))
 	case pledged != planned && len(d.SetAside) > 0:
-		return say(Wait, noCluster+"%s has the data of an earlier member; start from it with --force-new-cluster, or move it away", d.SetAside[0])
+		return say(Wait, noCluster+"%s has the data of an earlier member, and can be its --data-dir",
+			d.SetAside[0]).because(ErrOnlyOldData)
 	case pledged != planned && s.Existing:
 		return say(Wait, noCluster+"--initial-cluster-state is existing")
 	case pledged != planned:
@@ -91,27 +92,27 @@ func findLeader(s Settings, withData, silent []Answer) Verdict {
 			leader = a
 		}
 	}
+	var cause error
 	why := "there is data at " + describe(withData) + ", but no listed member is a leader that could admit this one: "
 	switch {
 	case leader.Leads != 0:
 		return Verdict{Action: Join, Leader: leader.From}
 	case severalClusters:
-		return say(Wait, "the listed members have the data of different clusters: %s; stop those that do not belong, "+
-			"and move their data away", describe(holders))
+		return say(Wait, "the listed members have the data of different clusters: %s",
+			describe(holders)).because(ErrTwoClusters)
 	case withData[0].Etcd:
-		return say(Wait, "%s is a member of an etcd cluster: %s", withData[0].From, adviceEtcd)
+		return say(Wait, "%s is a member of an etcd cluster: %s", withData[0].From, notWithEtcd)
 	case QuorumAmong(withData).Majority:
 		why += "a majority answers, so wait for its election; if that lasts, see their logs, and upgrade them if they run a release without --peers"
 	case QuorumAmong(withData).Led:
 		why += "they have just heard a leader, so check the network between it and this member, and the list"
 	default:
-		why += "a majority must be running with its data; " +
-			"only if it is lost for good, run \"holdfast recover\" on a survivor, or start one with --force-new-cluster"
+		why, cause = why+"a majority must be running with its data", ErrNoMajority
 	}
 	if len(silent) > 0 {
 		why += "; no answer from: " + describe(silent)
 	}
-	return Verdict{Why: why}
+	return Verdict{Why: why, Cause: cause}
 }
 
 // join is the rule for an empty member with --initial-cluster-state=existing, whose id an operator has added.

@@ -36,16 +36,10 @@ func (d *Directory) newest() ident.Lineage {
 }
 
 func (d *Directory) replacement() string {
-	return fmt.Sprintf("\"holdfast recover\" at another member has replaced the history in %s (only if all recovered "+
-		"members are gone for good, remove the file %s from the directories of the others)",
-		d.Path, datadir.ReplacedName)
+	return fmt.Sprintf("\"holdfast recover\" at another member has replaced the history in %s", d.Path)
 }
 
-// UndoRejoin is the advice for members that wait for the data of a recovered member that is lost.
-const UndoRejoin = "only if all members with the recovered data are gone for good, stop the others, put back their " +
-	"old data directories from removed/, and remove the file " + datadir.ReplacedName + " from each"
-
-var errReplaced = errors.New("it still has the history that a recovery has replaced")
+var errOldHistory = errors.New("it still has the history that a recovery has replaced")
 
 // withoutReplaced turns the answers from a replaced history into errors. So that history neither stops nor admits this
 // member, and its members do not count as empty either.
@@ -56,7 +50,7 @@ func (d *Directory) withoutReplaced(answers []Answer) []Answer {
 	for i, a := range answers {
 		_, replaced := replacedIn(a.Identity, answers)
 		if a.Err == nil && (replaced || ident.Relate(own, a.Identity) == ident.Replaces) {
-			current[i] = Answer{From: a.From, Err: errReplaced}
+			current[i] = Answer{From: a.From, Err: errOldHistory}
 		}
 	}
 	return current
@@ -74,8 +68,8 @@ func (d *Directory) Survivors(answers []Answer) []Answer {
 	return survivors
 }
 
-// RecoveryObstacle returns why this directory must not begin a recovery, or "" (V7).
-func (d *Directory) RecoveryObstacle(s Settings, answers []Answer) string {
+// RecoveryObstacle returns why this directory must not begin a recovery, or nil (V7).
+func (d *Directory) RecoveryObstacle(s Settings, answers []Answer) error {
 	withData := s.withData(d.withoutReplaced(answers))
 	foreign := d.foreignPeers(s, withData)
 	sameID := filter(withData, func(a Answer) bool { return a.Cluster == d.Cluster })
@@ -85,31 +79,28 @@ func (d *Directory) RecoveryObstacle(s Settings, answers []Answer) string {
 	originals := filter(survivors, func(a Answer) bool { return a.Member == d.Member })
 	switch {
 	case len(recovered) > 0:
-		return fmt.Sprintf("the cluster has been recovered already, as %s shows (%s)", describe(recovered), UndoRejoin)
+		return state(ErrReplaced, "the cluster has been recovered already, as %s shows", describe(recovered))
 	case d.isReplaced():
-		return d.replacement()
+		return state(ErrReplaced, "%s", d.replacement())
 	case len(foreign) > 0:
-		return besideForeign(foreign)
+		return state(ErrTwoClusters, "another cluster answers at %s, as after a restore or a new bootstrap, and "+
+			"clients would write to both", describe(foreign))
 	case len(forcing) > 0:
-		return fmt.Sprintf("%s is starting with a recovery or --force-new-cluster too", describe(forcing))
+		return fmt.Errorf("%s is starting with a recovery or --force-new-cluster too", describe(forcing))
 	case len(originals) > 0:
-		return fmt.Sprintf("this directory is a copy, and its member runs at %s", describe(originals))
+		return fmt.Errorf("this directory is a copy, and its member runs at %s", describe(originals))
 	case d.makesQuorumWith(survivors) && !QuorumAmong(survivors).Majority:
-		return fmt.Sprintf("this member makes a quorum with those that answer (%s)", describe(survivors))
+		return fmt.Errorf("this member makes a quorum with those that answer (%s)", describe(survivors))
+	case QuorumAmong(survivors).MayServe():
+		return errors.New(describeQuorum(survivors))
 	}
-	return describeQuorum(survivors)
+	return nil
 }
 
 // foreignPeers returns the answers of a foreign history at the peer URLs in the settings. A recovery would not stop
 // those members, so like a restored member it must not begin beside them (V1).
 func (d *Directory) foreignPeers(s Settings, withData []Answer) []Answer {
 	return filter(from(withData, s.Peers), func(a Answer) bool { return apart(d.Identity, a.Identity) })
-}
-
-func besideForeign(foreign []Answer) string {
-	return fmt.Sprintf("another cluster answers at %s, as after a restore or a new bootstrap, and clients would "+
-		"write to both (to keep that cluster, move the directories of all members with this data away and start "+
-		"them; to keep this data, first stop those members and move their data away)", describe(foreign))
 }
 
 // NewerCopies returns a sentence for each other member that may have entries whose loss the plan has not accepted. A
@@ -172,16 +163,16 @@ func (d *Directory) interruptedObstacle(s Settings, answers []Answer) string {
 	return ""
 }
 
-// planObstacle returns why the start must cancel the directory's plan of a recovery, or "".
-func (d *Directory) planObstacle(s Settings, answers []Answer) string {
+// planObstacle returns why the start must cancel the directory's plan of a recovery, or nil.
+func (d *Directory) planObstacle(s Settings, answers []Answer) error {
 	if !d.Recovers {
-		return ""
+		return nil
 	}
-	if obstacle := d.RecoveryObstacle(s, answers); obstacle != "" {
+	if obstacle := d.RecoveryObstacle(s, answers); obstacle != nil {
 		return obstacle
 	}
 	if newer, _ := d.NewerCopies(d.Plan, answers); len(newer) > 0 {
-		return "another copy may have newer data now. " + strings.TrimSuffix(strings.Join(newer, " "), ".")
+		return errors.New("another copy may have newer data now. " + strings.TrimSuffix(strings.Join(newer, " "), "."))
 	}
-	return ""
+	return nil
 }

@@ -1,6 +1,7 @@
 package survey
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
@@ -100,7 +101,7 @@ func TestOwnVoteInRecovery(t *testing.T) {
 		d := stored(1, "a")
 		d.Recovers, d.Log, d.Voters = true, ident.Position{Index: 8, Term: 2}, test.own
 		behind := running(false, func(a *Answer) { a.LastIndex, a.LastTerm, a.Joint = 7, 2, test.peer })[:1]
-		if got := d.RecoveryObstacle(listed, behind); strings.Contains(got, "makes a quorum") != test.refused {
+		if got := fmt.Sprint(d.RecoveryObstacle(listed, behind)); strings.Contains(got, "makes a quorum") != test.refused {
 			t.Errorf("%s: the obstacle is %q", name, got)
 		}
 	}

@@ -1,7 +1,7 @@
 package survey
 
 import (
-	"strings"
+	"errors"
 	"testing"
 )
 
@@ -26,9 +26,9 @@ func TestRestoredBackupBesideOldMembers(t *testing.T) {
 // A restored cluster of one is told to join the old cluster only if that has a quorum to admit it.
 func TestAdviceForRestoredBesideOldMembers(t *testing.T) {
 	d := with(single("a"), func(d *Directory) { d.Restored = true })
-	for members, want := range map[int]string{1: "keep this directory", 2: "move the directory away"} {
+	for members, unwanted := range map[int]bool{1: false, 2: true} {
 		v := Decide(d, Settings{URLs: urls[:1], Peers: urls[1:], Listed: true}, running(false, nil)[:members])
-		if v.Action != Refuse || !strings.Contains(v.Why, want) {
+		if v.Action != Refuse || errors.Is(v.Cause, ErrUnwanted) != unwanted {
 			t.Errorf("beside %d old members: %+v", members, v)
 		}
 	}

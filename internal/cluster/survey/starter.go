@@ -32,7 +32,7 @@ type Starter struct {
 	// Announce gets the Status with which the peer ports must answer from then on.
 	Announce func(Status) error
 	// Waiting is told after each round what the member waits for, and Warn gets the warning of a verdict.
-	Waiting, Warn func(why string)
+	Waiting, Warn func(why error)
 }
 
 // Entry is the end of a start that was not refused.
@@ -77,7 +77,7 @@ func (s *Starter) Run(ctx context.Context, d Directory) (e Entry, err error) {
 			e.Why = fmt.Sprintf("the leader at %s has not admitted this member yet: %v", e.Leader, err)
 		}
 		d.Removed = d.Cluster != 0 && !s.Force // any other member with data comes here only if it was removed
-		s.Waiting(e.Why)
+		s.Waiting(e.Reason())
 		timer := s.Clock.NewTimer(pause)
 		select {
 		case <-timer.C():
@@ -138,14 +138,14 @@ func (s *Starter) Judge(d Directory, answers []Answer) (v Verdict, err error) {
 		err = s.Dir.EndRefusal()
 	}
 	if v.Action == Refuse {
-		return v, errors.Join(errors.New(v.Why), err)
+		return v, errors.Join(v.Reason(), err)
 	}
 	if v.Action == Serve && v.Why != "" {
-		s.Warn(v.Why)
+		s.Warn(v.Reason())
 	}
 	if v.Begins {
 		if err := s.Dir.SetServedAt(s.URLs); err != nil { // a full disk must not stop the start
-			s.Warn(err.Error())
+			s.Warn(err)
 		}
 	}
 	return v, err

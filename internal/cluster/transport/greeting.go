@@ -145,8 +145,8 @@ func (p Party) conclude(h hello, w helloReply, url string) error {
 		return otherFounding(w.member, url)
 	case other && w.versions.Restored:
 		// The peer is told of its lost data, because it has to stop if this member has a quorum.
-		text := fmt.Sprintf("member %v was restored, and this member has data from before that; ", w.member)
-		return &foreignError{text + staleAdvice, []error{ErrOtherFounding, ErrPeerDataLost}}
+		text := fmt.Sprintf("member %v was restored, and this member has data from before that; %s", w.member, askStatus)
+		return &foreignError{text, []error{ErrOtherFounding, ErrPeerDataLost}}
 	case other:
 		return fmt.Errorf("at %s is %w", url, peerDataLost(w.member))
 	case w.status == statusRemoved:
@@ -186,7 +186,7 @@ func (p Party) doubt(peer ident.MemberID, claim error) error {
 	case !p.doubts():
 		return claim
 	case p.Hello.Restored:
-		text := fmt.Sprintf("this member was restored, and member %v has data from before that; %s", peer, staleAdvice)
+		text := fmt.Sprintf("this member was restored, and member %v has data from before that; %s", peer, askStatus)
 		return &doubtError{text, fmt.Errorf("%w: %w", ErrRestoredAlone, claim)}
 	}
 	text := fmt.Sprintf("member %v is not in this cluster, and knows this member by another data directory: %v; "+
@@ -200,9 +200,8 @@ func (p Party) doubt(peer ident.MemberID, claim error) error {
 // recovery from it would replace this member. The sender of a reverse connection has accepted this member before.
 func (p Party) awaitsAcceptance(h hello) bool { return p.doubts() && p.Met[h.from] == 0 && !h.reverse }
 
-// staleAdvice says what to do with a member that was left out of a restore.
-const staleAdvice = "if the restore was intended, stop the member with the old data, move that data away, " +
-	"and restore it like the others"
+// askStatus ends a refusal between two histories. Neither member knows which of them has the right data.
+const askStatus = `"holdfast status" with the endpoints of both shows the two sides`
 
 // ErrRestoredAlone accompanies a refusal that stops this restored member.
 var ErrRestoredAlone = errors.New("this member was restored beside a cluster that has a quorum")
@@ -235,16 +234,15 @@ func (e *foreignError) Error() string   { return e.text }
 func (e *foreignError) Unwrap() []error { return e.kinds }
 
 func otherFounding(peer ident.MemberID, url string) error {
-	return fmt.Errorf("member %v at %s: %w; %s", peer, url, ErrOtherFounding, otherFoundingAdvice)
+	return fmt.Errorf("member %v at %s: %w; %s", peer, url, ErrOtherFounding, askStatus)
 }
 
 // otherFirstState is the refusal between a restored member and one that began empty. It stops nobody, and neither side
 // records the other. So the restored data stays as it is, and the empty member is accepted after its own restore.
 func otherFirstState(peer ident.MemberID, peerRestored bool) error {
-	const advice = "if the restore was intended, restore all members from the same snapshot"
-	text := fmt.Sprintf("this member was restored, but member %v began empty: %s", peer, advice)
+	text := fmt.Sprintf("this member was restored, but member %v began empty; %s", peer, askStatus)
 	if peerRestored {
-		text = fmt.Sprintf("member %v was restored, but this member began empty: %s", peer, advice)
+		text = fmt.Sprintf("member %v was restored, but this member began empty; %s", peer, askStatus)
 	}
 	return &foreignError{text, []error{ErrOtherFounding}}
 }

@@ -57,13 +57,10 @@ func (i *incarnations) check(id ident.MemberID, incarnation uint64, needed func(
 	return nil
 }
 
-// peerDataLost returns the error for a member that has come back with another data directory, with advice.
+// peerDataLost returns the error for a member that has come back with another data directory.
 func peerDataLost(id ident.MemberID) error {
-	return fmt.Errorf("member %v: %w: bring back the data that it had, or remove it (holdfast member remove %v) and add it again", id, ErrPeerDataLost, id)
+	return fmt.Errorf("member %v: %w", id, ErrPeerDataLost)
 }
-
-// otherFoundingAdvice follows ErrOtherFounding.
-const otherFoundingAdvice = "stop the one that runs with the wrong data directory, such as a leftover below an unmounted volume or one of another environment"
 
 // checkIncarnation checks the incarnation that a peer has sent, and stores it at the first contact.
 func (t *Transport) checkIncarnation(id ident.MemberID, incarnation uint64) error {

@@ -52,7 +52,7 @@ func TestDataLost(t *testing.T) {
 				t.Errorf("received: %v; noted: %x", got, diskB)
 			}
 			_, _, err := b.dial(t.Context(), 1, []string{anew.url}, ClassUrgent)
-			if !errors.Is(err, ErrPeerDataLost) || !strings.Contains(err.Error(), "holdfast member remove 1") {
+			if !errors.Is(err, ErrPeerDataLost) || !strings.Contains(err.Error(), "member 1: ") {
 				t.Error(err)
 			}
 		})

@@ -321,8 +321,8 @@ func (p *peer) retryDirect() {
 	h := p.t.hello(p.id, ClassUrgent)
 	h.probeOnly = true
 	advice := time.AfterFunc(time.Minute, func() { // DNS caches have expired by then
-		p.t.log.Warn("a peer still does not answer at its peer URLs; if it runs, check its --initial-advertise-peer-urls, "+
-			"or change the registered URLs with \"holdfast member update\"", zap.Stringer("peer-id", p.id), zap.Strings("urls", p.urls()))
+		p.t.log.Warn("a peer still does not answer at its peer URLs; if it runs, check its --initial-advertise-peer-urls",
+			zap.Stringer("peer-id", p.id), zap.Strings("urls", p.urls()))
 	})
 	defer advice.Stop()
 	for {

@@ -4,17 +4,15 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"syscall"
 
-	"holdfast/internal/feature/diagnose/remedy"
 	"holdfast/internal/storage/datadir"
 	"holdfast/internal/storage/store"
 	"holdfast/internal/storage/wal"
 )
 
-// withAdvice adds to an error of opening the log or the store what an operator can do. If the operating system has
-// refused something, nothing is damaged, and the advice is to remove the cause.
+// withAdvice says whether an error of opening the log or the store means that files are lost. If the operating
+// system has refused something, nothing is damaged, and the advice is to remove the cause.
 func (m *Core) withAdvice(err error) error {
 	isOneOf := func(kinds ...error) bool {
 		return slices.ContainsFunc(kinds, func(kind error) bool { return errors.Is(err, kind) })
@@ -34,36 +32,24 @@ func (m *Core) withAdvice(err error) error {
 	if !logIsDamaged && !storeIsDamaged {
 		err = fmt.Errorf(`%w; if only the log is lost, "holdfast snapshot export --without-log" saves the store`, err)
 	}
-	return m.withRemedies(err)
+	return asFilesLost(err)
 }
 
-// adviseOnDirectory adds the remedies to an error of package datadir, if it says that files are lost or damaged.
+// adviseOnDirectory is withAdvice for an error of package datadir.
 func (m *Core) adviseOnDirectory(err error) error {
 	lost := errors.Is(err, datadir.ErrUnpaired) && !errors.Is(err, datadir.ErrAmbiguous)
 	if lost || errors.Is(err, datadir.ErrNoFormat) || errors.Is(err, datadir.ErrCorrupt) {
-		return m.withRemedies(err)
+		return asFilesLost(err)
 	}
 	return err
 }
 
-// withRemedies adds the ways out for a member that has lost its data. Only its settings tell of its cluster, and
-// --initial-cluster may be long outdated.
-func (m *Core) withRemedies(err error) error {
-	shape := remedy.Shape{PeerList: remedy.Known(m.config.ListsPeers())}
-	if len(m.config.Peers) == 1 {
-		shape.Alone = remedy.Yes
-	}
-	advice := "."
-	if strings.HasSuffix(err.Error(), ".") {
-		advice = ""
-	}
-	if shape.Alone != remedy.Yes {
-		advice += " " + remedy.AskOthers
-	}
-	for _, r := range []*remedy.Remedy{remedy.Rejoin, remedy.Replace, remedy.Restore} {
-		if text := r.Text(shape, "{member}", "MEMBER"); text != "" {
-			advice += " " + text
-		}
-	}
-	return fmt.Errorf("%w%s", err, advice)
-}
+// errFilesLost is the cause of an error after which the member's data cannot be used.
+var errFilesLost = errors.New("files of the member are lost or damaged")
+
+// asFilesLost returns err with the cause errFilesLost, and with its own text.
+func asFilesLost(err error) error { return filesLostError{err} }
+
+type filesLostError struct{ error }
+
+func (e filesLostError) Unwrap() []error { return []error{e.error, errFilesLost} }

@@ -13,7 +13,9 @@ import (
 	"testing"
 )
 
-var withAdvice = (&Core{config: &config.Config{}}).withAdvice
+var advise = Adviser{Config: &config.Config{}}.Advise
+
+func withAdvice(err error) error { return advise(new(Core).withAdvice(err)) }
 
 // If a member of a cluster cannot open its store, the advice is to replace the member. With an
 // empty directory or old data it would have forgotten what it acknowledged.
@@ -55,7 +57,7 @@ func TestAdviseOnDirectory(t *testing.T) {
 	for cause, lost := range map[error]bool{
 		datadir.ErrUnpaired: true, &datadir.Corruption{}: true, datadir.ErrAmbiguous: false, datadir.ErrLocked: false,
 	} {
-		text := (&Core{config: &config.Config{}}).adviseOnDirectory(cause).Error()
+		text := advise(new(Core).adviseOnDirectory(cause)).Error()
 		if strings.Contains(text, "holdfast restore") != lost || strings.Contains(text, "holdfast status") != lost {
 			t.Errorf("the advice is: %s", text)
 		}

@@ -35,7 +35,7 @@ const mergePause = time.Second
 func (m *Core) postponeMerge(missing uint64, closing <-chan struct{}) {
 	if now, last := time.Now().Unix(), m.postponed.Load(); now-last >= 60 && m.postponed.CompareAndSwap(last, now) {
 		m.o.Logger.Warn("a merge of the store's tables needs more disk space and will be retried later: "+
-			"free that space, delete and compact keys, or enlarge the disk", zap.Uint64("missing-bytes", missing))
+			"free that space, or enlarge the disk", zap.Uint64("missing-bytes", missing))
 	}
 	select {
 	case <-time.After(mergePause):

@@ -1,6 +1,8 @@
 package wiring
 
 import (
+	"errors"
+	"fmt"
 	"strings"
 
 	"go.uber.org/zap"
@@ -17,11 +19,13 @@ func (l raftLogger) Fatalf(format string, v ...any)   { l.Panicf(format, v...) }
 func (l raftLogger) Info(v ...any)                    { l.SugaredLogger.Debug(v...) }
 func (l raftLogger) Infof(format string, v ...any)    { l.SugaredLogger.Debugf(format, v...) }
 
-// Panicf adds advice to the panic with which raft finds that the log lacks entries that the member has acknowledged.
+var errRolledBack = errors.New("this member's log lacks entries that it has acknowledged, so its disk was rolled " +
+	"back, or an old copy of its data directory was put back: bring the latest data back")
+
+// Panicf gives a cause to the panic with which raft finds that the log lacks entries that the member has acknowledged.
 func (l raftLogger) Panicf(format string, v ...any) {
 	if strings.HasPrefix(format, "tocommit(") {
-		format = "this member's log lacks entries that it has acknowledged, so its disk was rolled back, or an old copy of its data directory was put back: " +
-			"bring the latest data back; otherwise start it with an empty directory if it has --peers, or replace it (holdfast member replace); raft says: " + format
+		panic(fmt.Errorf("%w; raft says: %s", errRolledBack, fmt.Sprintf(format, v...)))
 	}
 	l.SugaredLogger.Panicf(format, v...)
 }

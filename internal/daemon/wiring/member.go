@@ -385,7 +385,7 @@ func (m *Core) openData() (err error) {
 	}
 	m.state, err = m.openMachine(m.db, machine.Options{Undoing: m.undoing()})
 	if errors.Is(err, machine.ErrCursor) {
-		return m.withRemedies(err)
+		return asFilesLost(err)
 	}
 	return err
 }

@@ -13,6 +13,7 @@ import (
 	"holdfast/internal/cluster/peerlist"
 	"holdfast/internal/cluster/survey"
 	"holdfast/internal/config"
+	"holdfast/internal/feature/diagnose/remedy"
 	"holdfast/internal/feature/recovery/archive"
 	"holdfast/internal/feature/recovery/objstore"
 	"holdfast/internal/lib/ident"
@@ -64,12 +65,13 @@ func CheckNoArchive(ctx context.Context, c *config.Config, fs vfs.FS) error {
 	case err != nil:
 		return fmt.Errorf("--archive cannot be read, and may hold the data of an earlier cluster: %w", err)
 	case len(timelines) > 0:
-		restore := []string{"holdfast", "restore", c.Archive, "--data-dir=" + c.DataDir}
+		source := []string{c.Archive}
 		if len(c.EncryptionKey) > 0 {
-			restore = append(restore, "--encryption-key="+strings.Join(c.EncryptionKey, ","))
+			source = append(source, "--encryption-key="+strings.Join(c.EncryptionKey, ","))
 		}
-		return fmt.Errorf("--archive holds the data of an earlier cluster. Stop one member, run \"%s\" there, and start it as before; the others "+
-			"then join it. To begin without data, point --archive at an empty location", shell.Command(restore...))
+		return fmt.Errorf("--archive holds the data of an earlier cluster. To begin without data, point --archive at "+
+			"an empty location. %s", remedy.Restore.Text(remedy.Shape{},
+			"SOURCE", shell.Command(source...), "DIRECTORY", shell.Quote(c.DataDir)))
 	}
 	return nil
 }

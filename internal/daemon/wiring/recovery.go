@@ -46,7 +46,7 @@ func (m *Core) checkRecoveryPlan(openErr error) error {
 	case !m.recoveryWaits():
 		return nil
 	case m.log.Last() != m.marks.Recovery.Last: // a release that does not know the plan has ignored it
-		return m.cancelRecovery("the member has run since it was planned.")
+		return m.cancelRecovery(errors.New("the member has run since it was planned"))
 	case m.o.Peers == nil:
 		return errors.New("this start completes \"holdfast recover\", which needs the member's --peers or " +
 			"--peers-file; \"holdfast recover --cancel\" withdraws the plan")
@@ -69,15 +69,15 @@ func (m *Core) recheckArchive() error {
 	}
 	archived, err := m.archivedRevision(context.Background(), timeout)
 	if newer := takeover.NewerArchive(plan, m.config.Archive, archived, err); newer != "" {
-		return m.cancelRecovery("another copy may have newer data now. " + newer +
-			" The other members were not asked, and may be serving: run \"holdfast status\" against them first.")
+		return m.cancelRecovery(errors.New("another copy may have newer data now. " + newer +
+			" The other members were not asked, and may be serving: run \"holdfast status\" against them first"))
 	}
 	return nil
 }
 
 // cancelRecovery removes the plan, and returns the error that ends the start.
-func (m *Core) cancelRecovery(why string) error {
-	canceled := fmt.Errorf("the planned recovery is canceled, and nothing was changed, because %s "+
+func (m *Core) cancelRecovery(why error) error {
+	canceled := fmt.Errorf("the planned recovery is canceled, and nothing was changed, because %w. "+
 		"The next start is an ordinary one", why)
 	return errors.Join(canceled, m.dir.EndRecoveryPlan())
 }

@@ -2,7 +2,6 @@ package wiring
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"slices"
 
@@ -13,6 +12,7 @@ import (
 	"holdfast/internal/cluster/replica"
 	"holdfast/internal/cluster/survey"
 	"holdfast/internal/config"
+	"holdfast/internal/feature/recovery/takeover"
 	"holdfast/internal/lib/clock"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
@@ -41,8 +41,8 @@ func (m *Core) openMember() error {
 	}
 	if err == nil && m.config.ForceNewCluster && m.storeDamaged {
 		// It could not apply the removal of the others. With those entries in its log, it would also deny its vote to members that return.
-		return errors.New("--force-new-cluster cannot use this member, because its store is damaged; nothing was changed: leave the flag out, and use " +
-			"another survivor; if there is none, restore the archive or the last backup (holdfast restore)")
+		return fmt.Errorf("--force-new-cluster cannot use this member; nothing was changed: leave the flag out, "+
+			"because %w", takeover.ErrDamaged)
 	}
 	if m.marks.Recovery.ID != 0 {
 		if err := m.checkRecoveryPlan(err); err != nil {
@@ -164,7 +164,7 @@ func (m *Core) rejoin(b Bootstrap) error {
 	if err != nil {
 		return err
 	}
-	m.o.Logger.Warn("the cluster had removed this member and has admitted it again; delete its old files when you know that the cluster has everything",
+	m.o.Logger.Warn("the cluster had removed this member and has admitted it again; its old files are kept",
 		zap.String("old-files", kept))
 	err, m.dir = m.dir.Close(), nil
 	if err == nil {

@@ -12,6 +12,7 @@ import (
 	"holdfast/internal/cluster/replica"
 	"holdfast/internal/cluster/survey"
 	"holdfast/internal/config"
+	"holdfast/internal/feature/diagnose/remedy"
 	"holdfast/internal/feature/recovery/archive"
 	"holdfast/internal/feature/recovery/objstore"
 	"holdfast/internal/feature/recovery/takeover"
@@ -72,8 +73,8 @@ func (s *Stopped) Examine(ctx context.Context, network survey.Network) (f takeov
 	}
 	end, err := replica.Preview(m.dir.Identity().Member, m.log, m.state)
 	if errors.Is(err, replica.ErrEmptyMember) {
-		return f, fmt.Errorf("%w. If it was rejoining after a recovery, start the recovered member; %s",
-			err, survey.UndoRejoin)
+		err = fmt.Errorf("%w. If it was rejoining after a recovery, start the recovered member", err)
+		return f, Adviser{Config: m.config}.Attach(err, remedy.UndoRecovery)
 	} else if err != nil {
 		return f, err
 	}
@@ -131,7 +132,7 @@ func (s *Stopped) Plan(plan datadir.RecoveryPlan) error {
 }
 
 var errRecoveryBegun = errors.New("an earlier recovery of this member has begun, and cannot be taken back: " +
-	"start the member, which completes it; to give the recovery up, move the data directory away")
+	"start the member, which completes it")
 
 // Cancel removes a plan that has not begun, and reports whether there was one.
 func (s *Stopped) Cancel() (found bool, err error) {

@@ -10,6 +10,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"holdfast/internal/feature/recovery/takeover"
 	"holdfast/internal/storage/store"
 	"holdfast/internal/storage/wal"
 )
@@ -67,13 +68,15 @@ func isDamage(err error) bool {
 	return ofStore || ofLog
 }
 
+var errRecoveryStuck = errors.New("the recovery cannot be completed")
+
 // refuseDamagedSurvivor returns the error that ends a start with a plan and damaged data.
 func (m *Core) refuseDamagedSurvivor(damage error) error {
-	const instead = "Recover from another survivor, or restore the archive or a backup"
+	// The remedies for a member that has lost its files need a quorum, so only the text of that error is kept.
+	why := fmt.Errorf("%w (%s)", takeover.ErrDamaged, damage.Error())
 	if m.recoveryWaits() {
-		return m.cancelRecovery(fmt.Sprintf("the data of this member is damaged (%v). %s.", damage, instead))
+		return m.cancelRecovery(why)
 	}
 	// The first step cannot be taken back. But the member has not run since, so nobody has given up data for it.
-	return fmt.Errorf("the recovery cannot be completed, because the data of this member is damaged (%w). "+
-		"Move %s away. %s", damage, m.config.DataDir, instead)
+	return fmt.Errorf("%w in %s, because %w", errRecoveryStuck, m.config.DataDir, why)
 }

@@ -5,11 +5,6 @@ import "fmt"
 // disownedMagic is the first line of the file DISOWNED. Its contents are one line, "cause" and a Go string literal.
 const disownedMagic = "holdfast data directory that the cluster refuses"
 
-// DisownedAdvice says when the file DISOWNED is wrong, and how to start again.
-const DisownedAdvice = "If this directory does have the cluster's data, the other member is the stale one, as after a restore without it. Releases up to 0.3.0 " +
-	"also blamed the wrong member when they met a leftover directory or another environment. Then remove no member: stop the stale one, " +
-	"remove the file DISOWNED from this directory, and start this member again."
-
 // Disowned returns why the cluster refuses this directory, or an empty string (see Disown).
 func (d *Dir) Disowned() (cause string, err error) {
 	return d.readItem(disownedName, disownedMagic, "cause", func(cause string) bool { return cause != "" })
@@ -21,7 +16,8 @@ func (d *Dir) CheckOwned() error {
 	if err != nil || cause == "" {
 		return err
 	}
-	return newOpenError(ErrDisowned, "The cluster refuses the data directory %s: %s. "+DisownedAdvice, d.path, cause)
+	return newOpenError(ErrDisowned, "The cluster refuses the data directory %s: %s. The file %s keeps this "+
+		"refusal.", d.path, cause, d.join(disownedName))
 }
 
 // Disown records durably that the cluster refuses the directory, because the member has run before with another one.

@@ -38,7 +38,7 @@ func TestIncarnationsAndDisowned(t *testing.T) {
 	if got, err := d.Incarnations(); err != nil || !maps.Equal(got, known) {
 		t.Errorf("%v, %v", got, err)
 	}
-	if err := d.CheckOwned(); !errors.Is(err, ErrDisowned) || !strings.Contains(err.Error(), "member 9 says \"so\". If") {
+	if err := d.CheckOwned(); !errors.Is(err, ErrDisowned) || !strings.Contains(err.Error(), "member 9 says \"so\". The file") {
 		t.Error(err)
 	}
 	full := map[ident.MemberID]uint64{}

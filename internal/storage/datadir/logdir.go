@@ -179,7 +179,7 @@ func (d *Dir) warnOfOtherLogs() {
 	slices.Sort(names)
 	for _, name := range names {
 		if strings.HasPrefix(name, logFolderPrefix) && name != d.fs.PathBase(d.logFolder) {
-			d.warn("%s is the log of another data directory. Remove it if that directory is gone.", d.fs.PathJoin(d.options.WALDir, name))
+			d.warn("%s is the log of another data directory.", d.fs.PathJoin(d.options.WALDir, name))
 		}
 	}
 }

@@ -28,7 +28,7 @@ func TestNeighbours(t *testing.T) {
 		}
 	}
 	// The packaged unit uses the folder member, which is a file after a restore into its parent.
-	if _, err := Open(fs, "/state/flat/member", Options{}); err == nil || !strings.Contains(err.Error(), "--data-dir=/state/flat,") {
+	if _, err := Open(fs, "/state/flat/member", Options{}); err == nil || !strings.Contains(err.Error(), "--data-dir=/state/flat.") {
 		t.Errorf("below a restored directory: %v", err)
 	}
 }

@@ -77,8 +77,8 @@ func (d *Dir) makeDirectory() error {
 	switch {
 	case err == nil && !info.IsDir():
 		if c, _ := Survey(d.fs, d.fs.PathDir(d.path)); c.Flat {
-			return newOpenError(ErrNotDirectory, "%s is a file in the data directory %s. Start the member with --data-dir=%[2]s, or move the "+
-				"contents of that directory away and restore with --data-dir=%[1]s.", d.path, d.fs.PathDir(d.path))
+			return newOpenError(ErrNotDirectory, "%s is a file in the data directory %s. Start the member with --data-dir=%[2]s.",
+				d.path, d.fs.PathDir(d.path))
 		}
 		return newOpenError(ErrNotDirectory, "%s is a file, but must be a directory: give --data-dir another path.", d.path)
 	case err == nil:
@@ -157,8 +157,8 @@ func (d *Dir) load() error {
 	case has(formatName):
 		return d.loadInitialized(names)
 	case has(restoringName) && !d.options.Restoring:
-		return newOpenError(ErrRestoring, "A restore into %s was not finished, so a member would start there with no data. Run the restore again, "+
-			"or remove the directory.", d.path)
+		return newOpenError(ErrRestoring, "A restore into %s was not finished, so a member would start there with no data. Run the restore again.",
+			d.path)
 	case has(initialisingName):
 		d.fresh = true
 		return d.removeUnfinishedInit()
@@ -167,7 +167,7 @@ func (d *Dir) load() error {
 			"FORMAT was lost in copying, copy the directory again.", d.path)
 	case d.Nested() && has(snapName):
 		return newOpenError(ErrNoFormat, "%s holds member/snap/db but no data. In a Holdfast directory that file is only a placeholder, so a copy "+
-			"of it is not a backup. Restore a snapshot or a backup, or remove the folder member to start empty.", d.root)
+			"of it is not a backup.", d.root)
 	}
 	d.fresh = true
 	return nil
@@ -251,7 +251,7 @@ func (d *Dir) warnOfForeign(names []string) {
 		}
 	}
 	for _, kept := range d.EtcdCopies() {
-		d.warn("%s has etcd's data from before the import. Remove it when you no longer need it.", kept)
+		d.warn("%s has etcd's data from before the import.", kept)
 	}
 	for _, name := range names {
 		known := slices.Contains(own, name) || isMarker(name) || isStoreName(name) || isTemporary(name)

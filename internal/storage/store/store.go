@@ -136,7 +136,7 @@ func Open(fs vfs.FS, dir string, id ident.Identity, o Options) (*DB, error) {
 	if db.Identity != id {
 		found := db.Identity
 		return nil, errors.Join(fmt.Errorf("%w: %s is the store of %v, but the log beside it is that of %v; put the directories back "+
-			"as they were, or remove this member and add it again", ErrIdentity, dir, found, id), db.Close(false))
+			"as they were", ErrIdentity, dir, found, id), db.Close(false))
 	}
 	return db, nil
 }

@@ -42,7 +42,7 @@ func (c Loss) String() string {
 		fmt.Fprintf(&b, "Entries up to %d were COMMITTED: acknowledged writes are lost.\n", c.Committed)
 	}
 	b.WriteString("Term and vote are kept as far as they can be read. A member of a cluster whose log was cut may violate the " +
-		"cluster's consistency guarantees; remove it and add it again instead. If the store has applied more than is kept, the member " +
+		"cluster's consistency guarantees. If the store has applied more than is kept, the member " +
 		"will not start on this log.\n")
 	return b.String()
 }

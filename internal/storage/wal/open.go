@@ -129,10 +129,10 @@ func (l *Log) openSegments(sequences []uint64) (older []uint64, err error) {
 		l.mu.segments = append([]*segment{s}, l.mu.segments...)
 		if s.id != l.id {
 			return nil, fmt.Errorf("%w: %s is of %v, and the store is of %v; put the directories back as they belong "+
-				"together, or restore both", ErrIdentity, s.path, s.id, l.id)
+				"together", ErrIdentity, s.path, s.id, l.id)
 		}
 		if s.encrypted != (l.opts.Cipher != nil) {
-			return nil, fmt.Errorf("%w: %s; put the directories back as they belong together, or restore both", ErrEncryption, s.path)
+			return nil, fmt.Errorf("%w: %s; put the directories back as they belong together", ErrEncryption, s.path)
 		} else if s.encrypted {
 			s.aead = l.opts.Cipher(seq)
 		}

@@ -2,18 +2,14 @@ package search
 
 import (
 	"slices"
-	"strings"
+
+	"holdfast/internal/cluster/survey"
 )
 
 // This file judges the states in which a run ends: all faults are over, and no step changes anything.
 
-// waysOut are the words by which a member's sentence tells the operator what to do.
-var waysOut = []string{"move the", "move their", "move DIR", "keep this directory", "remove the",
-	"holdfast recover\" on", "restore all members", "start that member", "add this member", "add it again"}
-
-func namesWayOut(sentence string) bool {
-	return slices.ContainsFunc(waysOut, func(words string) bool { return strings.Contains(sentence, words) })
-}
+// namesWayOut reports whether a verdict has a cause, to which the daemon attaches remedies.
+func namesWayOut(v survey.Verdict) bool { return v.Cause != nil }
 
 // checkEnding has E1 and E2.
 func (m *model) checkEnding(w *world) {

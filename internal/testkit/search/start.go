@@ -60,7 +60,7 @@ func (m *model) decide(h *host, reports [places]report) verdict {
 	return m.verdicts.get(question{m.hosts.idOf(*h), reports}, func() verdict {
 		v := survey.Decide(m.directory(h), m.settings(h), m.answers(h, reports))
 		short := verdict{action: v.Action, replacedBy: historyID(v.ReplacedBy.Last()), witnesses: setOf(v.Witnesses),
-			records: v.Record != "", begins: v.Begins, cancels: v.Cancels, namesWayOut: namesWayOut(v.Why)}
+			records: v.Record != "", begins: v.Begins, cancels: v.Cancels, namesWayOut: namesWayOut(v)}
 		if v.Leader != "" {
 			short.leader = placeOf(v.Leader)
 		}

@@ -122,8 +122,8 @@ func (l *life) followList(c *config.Config, o *wiring.Options) {
 			List:     h.readList, Dir: dir, Network: peerPages{l, d.Cluster}, Clock: o.Clock,
 			Obstacle: func(context.Context) error { return nil },
 			Announce: func(s survey.Status) error { l.early.Store(&s); return nil },
-			Waiting:  func(why string) { l.waiting.Store(&why) },
-			Warn:     func(string) { h.w.count("warnings of another cluster") },
+			Waiting:  func(why error) { l.waiting.Store(new(why.Error())) },
+			Warn:     func(error) { h.w.count("warnings of another cluster") },
 		}
 		entry, err := s.Run(l.ctx, d)
 		if err != nil {

@@ -3,7 +3,7 @@ package doctor
 import (
 	"slices"
 
-	"holdfast/internal/storage/datadir"
+	"holdfast/internal/feature/diagnose/remedy"
 )
 
 // conditions is the table of everything that is looked for, within each severity in the order in which it is said.
@@ -95,7 +95,7 @@ var clusterConditions = []condition{
 			"certificate is required.",
 		onlyTheManual, nil},
 	{"root-without-password", Error, "Anybody can log in as root: its password is empty.",
-		"{remedy:set-root-password}", nil},
+		onlyTheManual, nil},
 	{"oversized-value", Warning,
 		"The value of the key {key} has {size}; many such values make every snapshot and every restart slow.",
 		"Keep large values elsewhere and store a reference, or split them; values are best kept below {limit}.", nil},
@@ -310,12 +310,12 @@ var directoryConditions = []condition{
 		"Keep a copy of the directory for a report.\n" + adviceLostFiles, nil},
 	{"incarnations-damaged", Warning, "The file INCARNATIONS in {path} is damaged.",
 		"Start the member; it learns again which data directories the other members use.", nil},
-	{"directory-disowned", Error, "The cluster refuses the data directory {path}: {cause}.",
-		"Bring back the directory with which the member ran before. " +
-			"If it is lost, remove the member from the cluster, add it again, and start it with an empty " +
-			"directory.\n" + datadir.DisownedAdvice, nil},
+	{"directory-disowned", Error,
+		"The cluster refuses the data directory {path}: {cause}. Its file DISOWNED keeps this refusal.",
+		"Bring back the directory with which the member ran before.\n" + remedy.AskOthers + "\n" + adviceLostDisk +
+			"\n{remedy:overrule}", nil},
 	{"start-refused", Error, "A start with {path} is refused: {cause}.",
-		"Do what that refusal says. It lasts when the other members are silent, and when this one is restarted.", nil},
+		"The log of the start has the other ways out.\n{remedy:overrule}", nil},
 	{"diverged-mark", Error, "The member has writes that a leader lacks: {cause}.",
 		adviceDiverged, nil},
 	{"quarantine-mark", Error, "The member was put into quarantine: {cause}.",

@@ -239,7 +239,8 @@ func TestDirectories(t *testing.T) {
 		if err := errors.Join(d.Disown("member b has met another directory"), d.Close()); err != nil {
 			t.Fatal(err)
 		}
-		only(t, diagnose(t, dir), "directory-disowned", "The cluster refuses the data directory "+dir+": member b has met another directory.")
+		only(t, diagnose(t, dir), "directory-disowned", "The cluster refuses the data directory "+dir+": member b has met another directory. "+
+			"Its file DISOWNED keeps this refusal.")
 	})
 	t.Run("recovery", func(t *testing.T) {
 		plan := datadir.RecoveryPlan{ID: 1, From: 5, To: 1_000_000_005, Voters: []string{"http://a:2380"}}
@@ -272,8 +273,8 @@ func TestDirectories(t *testing.T) {
 		if err := errors.Join(d.SetRefusal(datadir.Refusal{Cause: "a majority answers", URLs: []string{"http://a:2380"}}), d.Close()); err != nil {
 			t.Fatal(err)
 		}
-		only(t, diagnose(t, dir), "start-refused", "A start with "+dir+" is refused: at an earlier start, a majority answers. Only if this directory is to replace "+
-			"that cluster: stop all its members for good, remove the file "+dir+"/REFUSED, and start this member again.")
+		only(t, diagnose(t, dir), "start-refused", "A start with "+dir+" is refused: at an earlier start, a majority answers. "+
+			"The file "+dir+"/REFUSED keeps this refusal.")
 		expect(t, diagnose(t, dir+"/member"), "data-nearby", dir+"/member has no data, but lies in or beside "+dir+".")
 	})
 	t.Run("permissions", func(t *testing.T) {
@@ -387,7 +388,8 @@ func TestDirectories(t *testing.T) {
 		if err := d.Close(); err != nil {
 			t.Fatal(err)
 		}
-		only(t, diagnose(t, dir), "directory-disowned", "The cluster refuses the data directory "+dir+": member 9 has met this one with another directory.")
+		only(t, diagnose(t, dir), "directory-disowned", "The cluster refuses the data directory "+dir+": member 9 has met this one with another directory. "+
+			"Its file DISOWNED keeps this refusal.")
 	})
 	t.Run("log damaged", func(t *testing.T) {
 		dir := copied(t, whole)

@@ -163,15 +163,15 @@ type told struct{ ID, Severity, Sentence, Advice string }
 func TestCommandsInAdvice(t *testing.T) {
 	t.Parallel()
 	r := &findingList{}
-	r.add("root-without-password", nil)
+	r.add("upgrade-unfinished", nil, "version", "1", "supported", "2")
 	r.add("quarantined", nil, "endpoint", "https://b:2379", "name", "", "other", "https://b:2379")
 	r.add("etcd-directory", nil, "path", "/the data")
 	flags := []string{"--endpoints=https://a:2379,https://b:2379", "--cacert=my ca.crt"}
 	found := renderer{connectionFlags: flags}.writeAll(r)
 	for i, want := range []string{
-		`"holdfast user passwd root --endpoints=https://a:2379,https://b:2379 --cacert='my ca.crt'"`,
 		`"holdfast member repair --endpoints=https://b:2379 --cacert='my ca.crt'"`,
 		`"holdfast import '/the data' --data-dir='/the data.holdfast'"`,
+		`"holdfast upgrade finish --endpoints=https://a:2379,https://b:2379 --cacert='my ca.crt'"`,
 	} {
 		if !strings.Contains(found[i].Advice, want) {
 			t.Errorf("%q lacks %s", found[i].Advice, want)

@@ -2,7 +2,7 @@ package remedy
 
 // All lists the remedies.
 var All = []*Remedy{StartServer, Undelete, DiscardHistory, LimitHistory, Disarm, Repair, Rejoin, Replace, Remove,
-	Restore, RecordAddress, TakeDirectory, SetRootPassword, FinishUpgrade,
+	Restore, RecordAddress, TakeDirectory, FinishUpgrade,
 	Recover, ForceNewCluster, UndoRecovery, Renumber, DropOneCluster, FinishRestore, Overrule, StartEmpty, AddMember}
 
 var (
@@ -69,7 +69,8 @@ var (
 		needs: []need{dataIsLost, othersServe, {"it runs without --peers", func(s Shape) Fact { return s.PeerList.not() }}},
 		goal:  "replace it by a member with another peer URL",
 		cost:  "The old member can never come back.",
-		steps: `At a running member, run "holdfast member replace {member} --name=NAME --peer-urls=URL".`,
+		steps: `At a running member, run "holdfast member replace {member} --name=NAME --peer-urls=URL". ` +
+			"If the peer URL must stay, remove the member instead. Its next start then says how to add it again.",
 	}
 	Remove = &Remedy{
 		Name:  "remove",
@@ -84,7 +85,8 @@ var (
 		goal:  "restore the archive or the last backup",
 		cost:  "Later writes are lost.",
 		steps: `Stop all members, and move their data directories away. Run "holdfast restore SOURCE --data-dir=DIRECTORY" ` +
-			"with the flags that " + InManual("operations/backup.md#restore-to-a-time") + " gives for your cluster.",
+			"at one member, with any --encryption-key, and start all as usual. Several members without --peers must " +
+			"each be restored, as " + InManual("operations/backup.md#restore-to-a-time") + " says.",
 	}
 	RecordAddress = &Remedy{
 		Name:  "record-address",
@@ -111,12 +113,6 @@ var (
 		goal:  "give it the files",
 		cost:  "Their present owner can then no longer start the member.",
 		steps: `Run as root "{command}".`,
-	}
-	SetRootPassword = &Remedy{
-		Name:  "set-root-password",
-		goal:  "set a password now",
-		cost:  "Clients that log in with the empty one are then refused.",
-		steps: `Run "holdfast user passwd root".`,
 	}
 	FinishUpgrade = &Remedy{
 		Name:  "finish-upgrade",

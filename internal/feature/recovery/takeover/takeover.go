@@ -85,11 +85,9 @@ type Proposal struct {
 
 // Refusals.
 var (
-	ErrQuarantined = errors.New("the store of this member is in quarantine: recover from another survivor, " +
-		"or restore the archive or a backup")
-	ErrDamaged = errors.New("the store of this member is damaged: recover from another survivor, " +
-		"or restore the archive or a backup")
-	ErrNewer = errors.New("another copy may have newer data")
+	ErrQuarantined = errors.New("the store of this member is in quarantine: recover from another survivor")
+	ErrDamaged     = errors.New("the store of this member is damaged: recover from another survivor")
+	ErrNewer       = errors.New("another copy may have newer data")
 )
 
 // Decide returns the proposal for a recovery, or why there must be none.
@@ -166,8 +164,8 @@ func (f *Facts) refusal(own member.Member) error {
 	d := &f.Directory
 	otherVoter := func(m member.Member) bool { return m.ID != own.ID && (!m.Learner || d.Voters.Has(m.ID)) }
 	switch obstacle := d.RecoveryObstacle(f.Settings, f.Answers); {
-	case obstacle != "":
-		return fmt.Errorf("the recovery is refused, because %s", obstacle)
+	case obstacle != nil:
+		return fmt.Errorf("the recovery is refused, because %w", obstacle)
 	case !slices.ContainsFunc(d.Members, otherVoter):
 		return errors.New("there is nothing to recover, because this member is the only voter: start it")
 	case !own.In(f.Settings.URLs) && !f.Settings.Moved:
@@ -178,8 +176,7 @@ func (f *Facts) refusal(own member.Member) error {
 		return errors.New("this cluster follows another one, which has all its data: " +
 			"start a new cluster with --follow instead")
 	case len(d.Recoveries) >= ident.MaxRecoveries:
-		return fmt.Errorf("the cluster has been recovered %d times, which is the limit: restore it instead",
-			ident.MaxRecoveries)
+		return fmt.Errorf("the cluster has been recovered %d times, which is the limit", ident.MaxRecoveries)
 	}
 	return nil
 }

@@ -66,7 +66,7 @@ func TestDecide(t *testing.T) {
 		}, "", billion + 20},
 		"a running original": {func(f *Facts) { f.Answers[1].Member = 2 }, "is a copy", 0},
 		"another start":      {func(f *Facts) { f.Answers[1].Forces = true }, "is starting with", 0},
-		"a replaced history": {func(f *Facts) { f.Directory.ReplacedBy.Recoveries = []uint64{1} }, "REPLACED", 0},
+		"a replaced history": {func(f *Facts) { f.Directory.ReplacedBy.Recoveries = []uint64{1} }, "has replaced", 0},
 		"a follower":         {func(f *Facts) { f.Following = machine.Follows }, "--follow", 0},
 		"the only voter":     {func(f *Facts) { f.Directory.Members[0].Learner = true }, "only voter", 0},
 	} {
@@ -94,16 +94,16 @@ func TestWarningOfFullDisk(t *testing.T) {
 
 // A refusal that points to another member also says what to do if that one is of no use.
 func TestRefusalsNameTheWayOut(t *testing.T) {
-	for want, change := range map[string]func(*Facts){
-		"If its store is damaged, recover here with --discard-newer": peerEndsAt(60, 4),
-
-		"from removed/, and remove the file REPLACED": func(f *Facts) { f.Answers[1].Recoveries = []uint64{1} },
-	} {
-		f := survivor()
-		change(&f)
-		if _, err := Decide(f, Choice{}); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("the error is %v, and lacks %q", err, want)
-		}
+	f := survivor()
+	peerEndsAt(60, 4)(&f)
+	const want = "If its store is damaged, recover here with --discard-newer"
+	if _, err := Decide(f, Choice{}); err == nil || !strings.Contains(err.Error(), want) {
+		t.Errorf("the error is %v, and lacks %q", err, want)
+	}
+	f = survivor()
+	f.Answers[1].Recoveries = []uint64{1}
+	if _, err := Decide(f, Choice{}); !errors.Is(err, survey.ErrReplaced) { // the daemon attaches the remedy
+		t.Errorf("the error is %v, and lacks its cause", err)
 	}
 }
 
