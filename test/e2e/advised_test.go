@@ -7,12 +7,14 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"holdfast/internal/feature/diagnose/remedy"
 	"holdfast/internal/testkit/launch"
 	"holdfast/internal/testkit/ledger"
 	"holdfast/internal/testkit/servertest"
@@ -22,6 +24,7 @@ import (
 type clusterShape struct {
 	members          int
 	peers, passwords bool
+	older            bool // an older release has bootstrapped the cluster
 }
 
 // advisedCluster is a cluster whose operator types what Holdfast prints.
@@ -34,16 +37,28 @@ type advisedCluster struct {
 	acknowledged ledger.Keys
 }
 
-// inAllShapes runs a story on clusters that have each pair of properties. Afterwards each member must restart, and
-// have exactly the acknowledged keys.
+// These shapes have each pair of properties.
+var (
+	aloneListed = clusterShape{members: 1, peers: true}
+	aloneByHand = clusterShape{members: 1, passwords: true}
+	threeListed = clusterShape{members: 3, peers: true, passwords: true}
+	threeByHand = clusterShape{members: 3}
+)
+
 func inAllShapes(t *testing.T, story func(*advisedCluster)) {
+	inShapes(t, story, aloneListed, aloneByHand, threeListed, threeByHand)
+}
+
+// inShapes runs a story on a new cluster of each shape. Afterwards each member must restart, and have exactly the
+// acknowledged keys.
+func inShapes(t *testing.T, story func(*advisedCluster), shapes ...clusterShape) {
 	t.Parallel()
-	for _, shape := range []clusterShape{{1, true, false}, {1, false, true}, {3, true, true}, {3, false, false}} {
+	for _, shape := range shapes {
 		t.Run(fmt.Sprintf("%+v", shape), func(t *testing.T) {
 			t.Parallel()
 			c := startAdvised(t, shape)
 			story(c)
-			c.awaitFinding("")
+			c.awaitHealth()
 			for _, m := range c.Members {
 				c.restart(m)
 				c.checkLedger(m)
@@ -64,6 +79,9 @@ func startAdvised(t *testing.T, shape clusterShape) *advisedCluster {
 		c.login = append(c.login, "HOLDFASTCTL_SECRET_FILE="+config.TLS.SecretFile)
 	}
 	c.Cluster = servertest.NewCluster(t, config)
+	if shape.older {
+		c.bootstrapAsOlderRelease()
+	}
 	c.must(c.Start(within(t)))
 	if shape.passwords {
 		c.types("holdfast user add root:password")
@@ -123,8 +141,91 @@ func (c *advisedCluster) mustLack(text string, parts ...string) {
 	}
 }
 
-// awaitFinding waits until status leads with a finding, and returns its steps and its next command. Without a finding,
-// all members must vote.
+// stepsOf returns the steps of a remedy as a text has printed them.
+func (c *advisedCluster) stepsOf(r *remedy.Remedy, printed string) string {
+	c.t.Helper()
+	steps, _, _ := strings.Cut(c.take(printed, regexp.QuoteMeta(r.Summary()[1:])+` (.*)`), " Only if ")
+	return steps
+}
+
+// mustNotAdvise is for a look-alike, in which the remedies would do harm.
+func (c *advisedCluster) mustNotAdvise(printed string, remedies ...*remedy.Remedy) {
+	c.t.Helper()
+	for _, r := range remedies {
+		c.mustLack(printed, r.Summary()[1:])
+	}
+}
+
+// commandIn returns the first quoted command of a step. pairs has the words that the operator replaces.
+func (c *advisedCluster) commandIn(steps string, pairs ...string) string {
+	c.t.Helper()
+	return strings.NewReplacer(pairs...).Replace(c.take(steps, `"(holdfast .*?)"`))
+}
+
+// awaitLog does something, and returns the first line that a member then logs with a text.
+func (c *advisedCluster) awaitLog(m *launch.Member, text string, do func()) (line string) {
+	c.t.Helper()
+	before := len(m.Log())
+	do()
+	waitFor(c.t, m.Name+" to log "+text, func() bool {
+		line = regexp.MustCompile(`.*` + regexp.QuoteMeta(text) + `.*\n`).FindString(m.Log()[before:])
+		return line != ""
+	})
+	var entry struct{ Msg, Reason string }
+	c.must(json.Unmarshal([]byte(line), &entry))
+	return entry.Msg + entry.Reason
+}
+
+// refusal starts a member that must refuse, and returns why.
+func (c *advisedCluster) refusal(m *launch.Member) string {
+	c.t.Helper()
+	why := c.awaitLog(m, "could not start", func() { c.start(m) })
+	waitFor(c.t, "the end of the refused start", func() bool { return !m.Running() })
+	return why
+}
+
+func (c *advisedCluster) start(members ...*launch.Member) {
+	c.t.Helper()
+	for _, m := range members {
+		c.must(m.Start())
+	}
+}
+
+func (c *advisedCluster) stop(members ...*launch.Member) {
+	c.t.Helper()
+	for _, m := range members {
+		c.must(m.Stop(syscall.SIGTERM))
+	}
+}
+
+// moveAway stops members, and moves their data directories away.
+func (c *advisedCluster) moveAway(members ...*launch.Member) {
+	c.t.Helper()
+	c.stop(members...)
+	for _, m := range members {
+		c.must(os.Rename(m.Dir, filepath.Join(c.t.TempDir(), "old")))
+	}
+}
+
+// ofABusyMachine lists the findings that other tests can cause.
+var ofABusyMachine = []string{"slow-sync", "slow-apply", "slow-peer"}
+
+// awaitHealth waits until all members vote, and status has no finding about the cluster.
+func (c *advisedCluster) awaitHealth() {
+	c.t.Helper()
+	var out []byte
+	defer func() { c.t.Logf("status: %s", out) }()
+	type finding struct{ ID string }
+	ofCluster := func(f finding) bool { return !slices.Contains(ofABusyMachine, f.ID) }
+	waitFor(c.t, "a healthy cluster", func() bool {
+		out, _ = c.command("holdfast status -w json").Output() // the exit code is the health
+		var s struct{ Findings []finding }
+		return json.Unmarshal(out, &s) == nil && !slices.ContainsFunc(s.Findings, ofCluster) &&
+			strings.Count(string(out), `"learner":false`) == c.members
+	})
+}
+
+// awaitFinding waits until status leads with a finding, and returns its steps and its next command.
 func (c *advisedCluster) awaitFinding(id string) (steps, next string) {
 	c.t.Helper()
 	var a answer
@@ -132,8 +233,7 @@ func (c *advisedCluster) awaitFinding(id string) (steps, next string) {
 	waitFor(c.t, "the finding "+id, func() bool {
 		out, _ := c.command("holdfast status -w json").Output() // the exit code is the health
 		a = answer{}
-		return json.Unmarshal(out, &a) == nil && a.Verdict.Finding == id &&
-			(id != "" || strings.Count(string(out), `"learner":false`) == c.members)
+		return json.Unmarshal(out, &a) == nil && a.Verdict.Finding == id
 	})
 	for _, step := range a.Verdict.Steps {
 		steps += step.Text + "\n"

@@ -5,6 +5,7 @@ import (
 	"os/exec"
 	"testing"
 
+	"holdfast/internal/feature/diagnose/remedy"
 	"holdfast/internal/testkit/servertest"
 )
 
@@ -22,7 +23,8 @@ func TestNoServerIntegration(t *testing.T) {
 	binary := servertest.Binary(t)
 	shell := exec.CommandContext(servertest.Within(t), "unshare", append(namespaces, "bash", "-c", string(script))...)
 	shell.Dir = t.TempDir()
-	shell.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + shell.Dir, "holdfast=" + binary}
+	shell.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + shell.Dir, "holdfast=" + binary,
+		"remedy=" + remedy.StartServer.Summary()}
 	if out, err := shell.CombinedOutput(); err != nil {
 		t.Errorf("%v\n%s", err, out)
 	}

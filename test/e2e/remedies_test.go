@@ -5,13 +5,14 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
-	"syscall"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"holdfast/internal/feature/diagnose/remedy"
 	"holdfast/internal/testkit/launch"
 )
 
@@ -23,7 +24,8 @@ func TestRemedyUndeleteIntegration(t *testing.T) {
 		c.types(`holdfast put "/it's mine/job" waiting`)
 		c.types(`holdfast del --prefix "/it's mine/config-"`)
 		c.types(`holdfast del "/it's mine/job"`)
-		c.types(c.take(c.types("holdfast events --incidents"), `25 keys .* only if .* Run: (.*)`) + " --yes")
+		incident := c.take(c.types("holdfast events --incidents"), `25 keys .* only if .*`)
+		c.types(c.take(c.stepsOf(remedy.Undelete, incident), `Run: (.*)`) + " --yes")
 	})
 }
 
@@ -32,27 +34,24 @@ func TestRemediesForLostFilesIntegration(t *testing.T) {
 	inAllShapes(t, func(c *advisedCluster) {
 		c.types("holdfast backup backups")
 		m := c.Members[c.members-1]
-		c.must(m.Stop(syscall.SIGTERM))
+		c.stop(m)
 		c.must(os.RemoveAll(filepath.Join(m.Dir, "log")))
-		c.must(m.Start())
-		waitFor(c.t, "the refusal", func() bool { return !m.Running() })
-		refusal := strings.ReplaceAll(c.take(m.Log(), `could not start: .*`), `\"`, `"`)
-		c.must(os.Rename(m.Dir, m.Dir+".old"))
+		refusal := c.refusal(m)
+		c.moveAway(m)
 		switch {
 		case c.members == 1:
 			c.mustLack(refusal, "empty data directory")
-			restore := c.take(refusal, `Only if no member's data survives, .*"(holdfast restore .*?)"`)
-			c.types(strings.NewReplacer("SOURCE", "backups", "DIRECTORY", m.Dir).Replace(restore))
+			c.types(c.commandIn(c.stepsOf(remedy.Restore, refusal), "SOURCE", "backups", "DIRECTORY", m.Dir))
 			c.must(m.Start())
 		case c.peers:
 			steps, _ := c.awaitFinding("member-silent")
 			c.mustLack(steps, "restore")
 			c.mustLack(refusal+steps, "member replace")
-			c.take(steps, c.take(refusal, `start it with the same --peers and an empty data directory`))
+			c.take(c.stepsOf(remedy.Rejoin, steps), regexp.QuoteMeta(c.stepsOf(remedy.Rejoin, refusal)))
 			c.must(m.Start())
 		default:
 			c.mustLack(refusal, "empty data directory")
-			c.replace(m, c.take(refusal, `"(holdfast member replace .*?)"`))
+			c.replace(m, c.commandIn(c.stepsOf(remedy.Replace, refusal)))
 		}
 	})
 }
@@ -84,7 +83,7 @@ func TestRemedyDisarmIntegration(t *testing.T) {
 		steps, next := c.awaitFinding("alarm-no-space")
 		c.mustLack(next, "disarm")
 		c.mustLack(steps, "compaction")
-		c.types(c.take(steps, `Only if .*"(holdfast alarm disarm.*?)"`))
+		c.types(c.commandIn(c.stepsOf(remedy.Disarm, steps)))
 	})
 }
 
@@ -112,9 +111,9 @@ func TestRemediesForHistoryIntegration(t *testing.T) {
 		c.types("holdfast alarm disarm")
 		c.types(undelete + " --yes")
 
-		c.types(c.take(steps, `Only if .*"(holdfast compaction .*?)"`))
+		c.types(c.commandIn(c.stepsOf(remedy.DiscardHistory, steps)))
 		for _, m := range c.Members {
-			c.restart(m, strings.Fields(c.take(steps, `Restart one member at a time with (.*)\.`))...)
+			c.restart(m, strings.Fields(c.take(c.stepsOf(remedy.LimitHistory, steps), `Restart one member at a time with (.*)\.`))...)
 		}
 	})
 }

@@ -6,7 +6,7 @@ at_terminal() { script -qfec "$holdfast $*" /dev/null; }
 hint='"holdfast serve"'
 
 status=$("$holdfast" status --user=ann:secret) || [[ $? == 3 ]]
-[[ $status == *"1. Only if"*$hint*"Next: holdfast status"* && $status != *REPLACED* ]]
+[[ $status == *"1. Only if"*"$remedy"*$hint*"Next: holdfast status"* && $status != *REPLACED* ]]
 [[ $(at_terminal ls) == "No server listens"*$hint*Error* ]]
 [[ $(at_terminal get k --user=ann:secret --dial-timeout=100ms) == *$hint*Error* ]]
 
@@ -28,5 +28,6 @@ rm /etc/default/holdfast
 at_terminal get k --command-timeout=1m > screen &
 waiting=$!
 until grep -qs "$hint" screen; do sleep 0.1; done
-"$holdfast" serve 2> log &
+printed=$(grep -o '"holdfast [^"]*"' screen | sed -n '1s/"holdfast \(.*\)"/\1/p')
+"$holdfast" $printed 2> log &
 wait $waiting
