@@ -157,7 +157,7 @@ func testListedMembersFoundOnlyTogether(t *testing.T) {
 	c.waits(a, "no answer from: https://"+third.PeerAddress)
 	c.waits(b, "no answer from: https://"+third.PeerAddress)
 	c.launch(third)
-	c.waits(a, "there is data at https://"+third.PeerAddress, "--force-new-cluster")
+	c.waits(a, "there is data at https://"+third.PeerAddress, "holdfast recover")
 
 	c.end(third)
 	third.Config.ForceNewCluster = true

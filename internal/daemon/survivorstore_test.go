@@ -78,7 +78,7 @@ func TestDamagedStoreIsNotRecovered(t *testing.T) {
 		membertest.RunVirtual(t, name, func(t *testing.T) {
 			c := planWithBlobs(t)
 			damage(c)
-			wantRefusal(t, c.survivor.Try(), "nothing was changed, because the data of this member is damaged")
+			wantRefusal(t, c.survivor.Try(), "nothing was changed, because the store of this member is damaged")
 			if _, err := c.plan(c.survivor, takeover.Choice{DiscardNewer: true}); !errors.Is(err, takeover.ErrDamaged) {
 				t.Fatal(err)
 			}
