@@ -77,7 +77,7 @@ func TestFarLeader(t *testing.T) {
 			}
 			return fmt.Sprint(doctor.Summarize(overview, nil).Facts)
 		}
-		if got := facts(); !strings.Contains(got, "restart "+far.Name+" with --leader-priority=-1") {
+		if got := facts(); !strings.Contains(got, "--leader-priority=-1 at "+far.Name) {
 			t.Errorf("with a far leader: %s", got)
 		}
 		for restart := range 4 {

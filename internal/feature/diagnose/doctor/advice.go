@@ -29,8 +29,8 @@ func isOneOf(commands []string, line string) bool {
 // onlyTheManual is the advice of a condition whose cause is not known, or whose cure depends on the cluster.
 const onlyTheManual = ""
 
-// remedyLine matches a line of an advice that stands for a remedy.
-var remedyLine = regexp.MustCompile(`^\{remedy:([a-z-]+)\}$`)
+// remedyMark stands for a remedy. A step has at most one, and is left out with it.
+var remedyMark = regexp.MustCompile(`\{remedy:([a-z-]+)\}`)
 
 // shape returns what the preconditions of remedies read.
 func (f *facts) shape() remedy.Shape {
@@ -53,12 +53,18 @@ func (f *facts) renderer() renderer {
 // stepsOf turns the lines of an advice for the condition with an id into steps. next is their first command that may
 // be run without reading them: one that changes nothing, or a remedy whose precondition holds (Y6).
 func (w renderer) stepsOf(id, advice string, fill func(string) string) (steps []Step, next string) {
+	shape := w.shape
+	if id == "foreign-peer" { // the quorum is that of one side, and the operator may keep the other
+		shape.Quorum = remedy.Unknown
+	}
 	for line := range strings.SplitSeq(advice, "\n") {
 		holds := remedy.Unknown
-		if name := remedyLine.FindStringSubmatch(line); name != nil {
-			line, holds = remedy.Named(name[1]).For(w.shape)
+		if mark := remedyMark.FindStringSubmatch(line); mark != nil {
+			var text string
+			text, holds = remedy.Named(mark[1]).For(shape)
+			line = strings.Replace(line, mark[0], text, 1)
 		}
-		if line == "" {
+		if line == "" || holds == remedy.No {
 			continue
 		}
 		step := w.advise(line, fill)

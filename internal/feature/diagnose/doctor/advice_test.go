@@ -26,6 +26,27 @@ func TestNextCommandIsSafe(t *testing.T) {
 	}
 }
 
+// The steps for a lost majority are never offered to a cluster that has a quorum, and never as the next command.
+func TestOutageRemediesNeedOutage(t *testing.T) {
+	t.Parallel()
+	offered, dangerous := 0, regexp.MustCompile(`^holdfast (recover|restore|member add)`)
+	for seed := range uint64(200) {
+		for _, s := range randomWorld(seed).summaries() {
+			for _, f := range s.Findings {
+				if !strings.Contains(f.Advice, "the majority is lost for good") || f.ID == "foreign-peer" {
+					continue
+				}
+				if offered++; s.Verdict.Health != Unavailable || dangerous.MatchString(s.Verdict.Next) {
+					t.Errorf("seed %d: %+v with %+v", seed, f, s.Verdict)
+				}
+			}
+		}
+	}
+	if offered < 50 {
+		t.Errorf("the remedies were offered only %d times", offered)
+	}
+}
+
 // A file that may not be read is not damaged, so nobody is advised to give up the directory.
 func TestClosedFileIsNoDamage(t *testing.T) {
 	dir, noticed := stopped(t), 0

@@ -35,8 +35,7 @@ var clusterConditions = []condition{
 		adviceNoQuorum + adviceGrowAgain, nil},
 	{"cluster-mismatch", Error, "The endpoints belong to different clusters: {clusters}.",
 		"Give the endpoints of one cluster only. If they should be one cluster, the member that differs was started " +
-			"with another member list or token, or from a restore. Find out which has the right data. " +
-			"Stop the other, move its data directory away, and let it join again.",
+			"with another member list or token, or from a restore.\n{remedy:drop-one-cluster}",
 		hidesAll(comparisons...)},
 	{"foreign-peer", Error,
 		"There are two clusters, and clients may write to both: {name} belongs to another cluster than {others}.",
@@ -74,7 +73,7 @@ var clusterConditions = []condition{
 	{"disk-filling", Warning, "At its current rate, the disk of {endpoint} is full in about {time}.",
 		"Find the application or the other program that fills it, or enlarge the disk.", nil},
 	{"quota-filling", Warning, "At its current rate, the member at {endpoint} reaches its quota in about {time}.",
-		"Stop the application that adds the keys and delete them, or raise --quota-backend-bytes.", nil},
+		"Find the application that adds the keys, or raise --quota-backend-bytes.", nil},
 	{"growing-prefix", Warning, "Space is short, and {prefix} has recently grown most: by about {size}.",
 		"Check the application that writes there. \"holdfast du\" shows what takes the space.", nil},
 	{"terms-differ", Warning, "The members are in different terms: {terms}.",
@@ -130,7 +129,7 @@ var memberConditions = []condition{
 			"takes a few seconds at most. " + adviceAskNewAddress + "Then check again: \"holdfast status\".",
 		hidesAtMember("not-ready")},
 	{"syncs-off", Error, "The member at {endpoint} runs with --unsafe-no-fsync: a power cut loses acknowledged writes.",
-		"Restart it without --unsafe-no-fsync, and let it join again if the machine has crashed since.", nil},
+		"Take --unsafe-no-fsync out of its settings. If the machine has crashed since its start, see {manual}.", nil},
 	{"not-ready", Warning, "The member at {endpoint} is not ready: {checks}.",
 		"See the other findings and the member's log for the cause; /readyz?verbose shows each check.", nil},
 	{"leader-changes", Warning, "The leader has changed {count} times within {period}, according to {endpoint}.",
@@ -230,8 +229,7 @@ var connectionConditions = []condition{
 	{"tls-expected", Error, "{endpoint} uses TLS, but the client connected without TLS.",
 		"Write https://{address}, and pass the CA certificate with --cacert.", nil},
 	{"plain-expected", Error, "{endpoint} does not use TLS, but the client connected with TLS.",
-		"Write http://{address}, without --cacert, --cert, --key and --secret-file. " +
-			"Or give the member --cert-file and --key-file.", nil},
+		"Write http://{address}, without --cacert, --cert, --key and --secret-file.", nil},
 	{"certificate-ended", Error, "The certificate of {endpoint} expired on {date}.",
 		"Replace the file of --cert-file; the member reloads it without a restart.", nil},
 	{"certificate-not-begun", Error, "The certificate of {endpoint} is not valid before {date}.",
@@ -279,9 +277,9 @@ var directoryConditions = []condition{
 	{"directory-unreadable", Error, "The data directory {path} cannot be read: {cause}.",
 		"Run doctor as the member's user. If you have, check the file's owner and mode, and the disk.", nil},
 	{"etcd-directory", Error, "{path} is the data directory of an etcd member, which Holdfast does not open.",
-		"If its cluster has other members that run, move the whole cluster with --follow, because the two cannot be " +
-			"mixed. Otherwise stop etcd and import the data: \"holdfast import {path} --data-dir={path}.holdfast\". " +
-			"Nothing is changed in etcd's directory.", nil},
+		"If etcd is stopped and its cluster has no members that run, import the data: \"holdfast import {path} " +
+			"--data-dir={path}.holdfast\". Nothing is changed in etcd's directory. " +
+			"A running cluster moves with --follow, because the two cannot be mixed.", nil},
 	{"directory-in-use", Warning,
 		"The data directory {path} is in use by another process, so its files were not checked.",
 		"Ask the running member instead, with --endpoints, or stop it first.", nil},
@@ -328,7 +326,7 @@ var directoryConditions = []condition{
 		"The member stopped during a repair or a snapshot transfer, or just after one. " +
 			"Start it; it removes what it does not need.", nil},
 	{"etcd-copy", Warning, "{path} has etcd's old data.",
-		"It is from before --import-etcd, and takes up space. Remove it when you no longer need it.", nil},
+		onlyTheManual, nil},
 	{"foreign-file", Warning, "{path} does not belong in a data directory.",
 		onlyTheManual, nil},
 	{"directory-key-needed", Warning, "{path} is encrypted, and its store was not examined: {cause}.",
@@ -345,14 +343,13 @@ var directoryConditions = []condition{
 var siteConditions = []condition{
 	{"old-site-runs", Error,
 		"The cluster was recovered at {recovered}, but the old history still runs at {old}. Writes there are lost.",
-		"If the cluster was restored or bootstrapped again after that recovery, stop {recovered}, and check again. " +
-			"Otherwise stop {old} now, and point all clients at the recovered members.\n" +
-			"Start the stopped members when both sides reach each other. " +
-			"Those of the old site keep their files in removed/, and rejoin. Then check again: \"holdfast status\".",
+		"{remedy:stop-old-site}\nIn any other case, the recovered members may be the wrong side. " +
+			"{remedy:drop-one-cluster}\nThen check again: \"holdfast status\".",
 		hidesAll(append([]string{"foreign-peer"}, comparisons...)...)},
 	{"two-recoveries", Error,
 		"The cluster was recovered twice, and clients may write to both: {one} and {other} have different histories.",
-		"Neither side stops by itself, so " + adviceStopOneRecovery + " Then check again: \"holdfast status\".",
+		"Neither side stops by itself. Its observers belong to it too. " +
+			"{remedy:drop-one-cluster}\nThen check again: \"holdfast status\".",
 		hidesAll(append([]string{"foreign-peer"}, comparisons...)...)},
 	{"recovery-planned", Warning,
 		"The next start with {path} recovers the cluster from revision {revision}. " +
@@ -360,9 +357,8 @@ var siteConditions = []condition{
 		"Start the member only if the lost members stay down. Otherwise withdraw the plan, as the member's user and " +
 			"with its settings: \"holdfast recover --cancel\".", nil},
 	{"directory-replaced", Warning, "A recovery at another member has replaced the history in {path}.",
-		"Start the member with --peers. It keeps its files in removed/, and rejoins by itself. Without a peer list, " +
-			"move the directory away, and add the member to the recovered cluster. Only if all recovered members are " +
-			"gone for good, remove the file REPLACED from the directories of the others.", nil},
+		"With --peers, start the member. It keeps its files in removed/, and rejoins by " +
+			"itself.\n{remedy:add-member}\n{remedy:undo-recovery}", nil},
 	{"one-copy", Warning, "After the recovery, only {name} has the data.",
 		"Start the other members of the peer list; they copy it by themselves. " +
 			"If there are none, take a backup now.", nil},
@@ -384,19 +380,17 @@ var siteConditions = []condition{
 	{"observer-link-cut", Warning, "The link between the observer {name} and {other} does not work." + votersUnaffected,
 		"Check the network and the firewalls between the machines, in both directions, at their peer ports.", nil},
 	{"observer-disk-space", Warning, "Only {free} are free on the disk of the observer {name}." + votersUnaffected,
-		"Free up space or enlarge the disk: below {reserve} the observer falls behind and sends its clients away. " +
-			"If the disk cannot grow, delete keys and compact, and then replace the observer by an empty one.", nil},
+		"Free up space or enlarge the disk: below {reserve} the observer falls behind and sends its clients " +
+			"away.", nil},
 }
 
 // secretConditions are about the cluster's secret and the certificates of clients.
 var secretConditions = []condition{
 	{"secret-readable", Warning,
 		"Every user on the machine of {endpoint} may read the secret file, and so act as a member or as root.",
-		"Let only the member's user read the file of --secret-file. " +
-			"If others may have read it, change the secret.", nil},
+		onlyTheManual, nil},
 	{"secrets-differ", Warning, "The members have different secret files: {secrets}.",
-		"Copy the newest file to every member before the next edit. " +
-			"\"holdfast secret status\" shows each member's step.",
+		"\"holdfast secret status\" shows each member's step.",
 		hidesAll("secret-change-unfinished")},
 	{"secret-change-unfinished", Warning,
 		"A change of the secret is unfinished: the members still trust the old secret.",
@@ -414,8 +408,7 @@ var keyConditions = []condition{
 	{"key-missing", Warning, "Member {name} has no --encryption-key, but other members have one.",
 		onlyTheManual, nil},
 	{"only-recovery-key", Warning, "Member {name} runs with the private half of a recovery key, and has no master key.",
-		"Make one with \"holdfast key new FILE\", and add that file to --encryption-key. " +
-			"When it opens all encrypted data, take the recovery key out.",
+		"Make one with \"holdfast key new FILE\", and add that file to --encryption-key.",
 		hidesAtMember("archive-key-missing")},
 	{"archive-key-missing", Warning,
 		"Member {name} has none of the keys that open the archive: {keys}. " +
@@ -434,17 +427,15 @@ var keyConditions = []condition{
 		onlyTheManual, nil},
 	{"archive-old-key", Warning, "The archive's timeline {line}, which this cluster does not write, " +
 		"also opens with {keys}, which no member has.",
-		"If no other cluster writes that timeline, " +
-			"run \"holdfast key retire PLACE/TIMELINE --encryption-key=FILE\" with the members' key file, " +
-			"or delete the folder.", nil},
+		onlyTheManual, nil},
 	{"no-recovery-key", Warning, "Member {name} has no recovery key. If all master keys are lost, so is the data.",
-		"Make one with \"holdfast key new --recovery FILE\", and restart each member with " +
-			"--recovery-key=FILE.pub.", nil},
+		"Make one with \"holdfast key new --recovery FILE\", and add --recovery-key=FILE.pub to the settings of each " +
+			"member.", nil},
 	{"key-on-data-volume", Warning,
 		"Member {name} has its key file {path} on the volume of its data, so a stolen disk reveals both.",
-		"Put the key file in memory or on another volume, or use a KMS plugin.", nil},
+		onlyTheManual, nil},
 	{"key-readable", Warning, "Every user on the machine of member {name} may read the key file {path}.",
-		"Let only the member's user read it. If others may have read it, rotate the key.", nil},
+		onlyTheManual, nil},
 }
 
 // peerListConditions are about the list of --peers and --peers-file.
@@ -452,8 +443,7 @@ var peerListConditions = []condition{
 	{"peers-unreadable", Warning, "The member at {endpoint} cannot use its peer list: {cause}.",
 		"Correct the file. Until then this member neither admits nor removes members while it is the leader.", nil},
 	{"peers-differ", Warning, "The members have different peer lists: {lists}.",
-		"Give every member the same --peers or --peers-file. " +
-			"The leader's list applies, so the next election may change who is admitted or removed.",
+		"The leader's list applies, so the next election may change who is admitted or removed. See {manual}.",
 		hidesAll(listAgainstMembers...)},
 	{"member-unlisted", Warning, "The member {name} at {urls} is not in the peer list.",
 		onlyTheManual, nil},
@@ -461,6 +451,6 @@ var peerListConditions = []condition{
 		"Start the member there, or take it out of the list. " +
 			"If it runs, its log and its /readyz say what it waits for.", nil},
 	{"removed-files", Warning, "{path} has the files of a member that the cluster has removed.",
-		"Delete the folder when you know that the cluster has everything. After \"holdfast recover\" or a mistaken " +
-			"--force-new-cluster, such folders may be the only copy of the lost writes.", nil},
+		"After a recovery or a mistaken --force-new-cluster, such folders may be the only copy of the lost writes. " +
+			"See {manual}.", nil},
 }

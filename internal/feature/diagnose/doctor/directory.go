@@ -133,7 +133,7 @@ func (d *directoryCheck) checkStart(dir *datadir.Dir) {
 		return
 	}
 	if facts.ReplacedBy.Last() != 0 { // what the start does depends on --peers, which the directory does not record
-		d.add("directory-replaced", "path", d.path)
+		d.add("directory-replaced", "path", d.path, "name", "NAME", "new", "URL")
 		return
 	}
 	if plan, err := dir.RecoveryPlan(); err != nil {

@@ -37,7 +37,7 @@ key order. In a data directory it checks all values. The doctor also checks etcd
 what only Holdfast's metrics show.
 
 Below, errors are bold and the others are warnings. Braces mark details. Each id links to the section of the manual that
-explains the finding.
+explains the finding. The doctor leaves out a finding that another one explains.
 `
 
 // document returns docs/operations/findings.md. It omits the advice, because the doctor prints that

@@ -8,7 +8,7 @@ import (
 	"holdfast/internal/cluster/health"
 )
 
-// describeFarLeader names a leader that reaches a majority clearly later than another voter would, and the remedy. It
+// describeFarLeader names a leader that reaches a majority clearly later than another voter would, and the setting. It
 // is empty otherwise. A far leader is no finding, because the operator may want it near the clients.
 func (f *facts) describeFarLeader() string {
 	voters := filter(f.responding(), func(m *member) bool { return !m.status.IsLearner })
@@ -54,7 +54,7 @@ func priorityAdvice(leader, nearest *member) string {
 	case nearests < leaders:
 		return "their values of --leader-priority ask for that"
 	case leaders < 0: // it may be the lowest valid value
-		return fmt.Sprintf("restart %s with --leader-priority=%d", nearest.label(), leaders+1)
+		return fmt.Sprintf("--leader-priority=%d at %s would move the leadership", leaders+1, nearest.label())
 	}
-	return fmt.Sprintf("restart %s with --leader-priority=%d", leader.label(), leaders-1)
+	return fmt.Sprintf("--leader-priority=%d at %s would move the leadership", leaders-1, leader.label())
 }

@@ -49,7 +49,7 @@ func ExitCode(findings []Finding) int {
 }
 
 // condition is a row of the table. Names in braces in its texts are placeholders, which the renderer fills. An advice
-// of several lines is a sequence of steps. A line such as {remedy:restore} stands for that remedy.
+// of several lines is a sequence of steps. A mark such as {remedy:restore} stands for that remedy.
 type condition struct {
 	id       string
 	severity Severity

@@ -71,7 +71,7 @@ func TestStaleObserver(t *testing.T) {
 	for _, sides := range [][]sites{{voters}, {observer}, {voters, observer}} {
 		v := summarize(factsOfSides(sides...)).Verdict
 		steps := fmt.Sprint(v.Steps)
-		if v.Finding != "foreign-peer" || !strings.Contains(steps, "To keep the data of the voters, stop ") ||
+		if v.Finding != "foreign-peer" || !strings.Contains(steps, "give that side up") ||
 			!strings.Contains(steps, `"holdfast recover"`) || !strings.Contains(steps, "m4") {
 			t.Errorf("with %d sides: %+v", len(sides), v)
 		}

@@ -61,8 +61,10 @@ func (f *facts) addMoved(r *findingList, id string, m *member, members []*member
 	switch {
 	case serving != nil && holder != nil && holder.hasMoved() && m.hasInterimURL():
 		// The holder has its own finding. Once its new address is recorded, m finishes by itself.
-	case serving == nil || holder != nil && holder.runs():
+	case serving == nil:
 		r.addAdvised(id, adviceNewAddresses, m, args...)
+	case holder != nil && holder.runs():
+		r.addAdvised(id, adviceAddressInUse, m, args...)
 	case holder != nil: // by its id, because names that follow from addresses are the same for both
 		args = append(args, "holder", holder.hexID(), "id", holder.hexID(), "other", through{serving})
 		r.add("address-taken", m, args...)

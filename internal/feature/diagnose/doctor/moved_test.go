@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 )
@@ -21,7 +22,7 @@ func TestMovedMembers(t *testing.T) {
 	s := summary(1, moved)
 	expect(t, s.Findings, "member-moved",
 		"The member m1 has the new address http://new:2380, but the cluster still looks for it at http://old:2380.")
-	if v := s.Verdict; v.Health != Unavailable || !strings.Contains(v.Steps[1].Text, "--new-addresses") {
+	if v := s.Verdict; v.Health != Unavailable || !strings.Contains(v.Steps[0].Text, "--new-addresses") {
 		t.Errorf("without a quorum: %+v", v)
 	}
 
@@ -42,7 +43,7 @@ func TestMovedMembers(t *testing.T) {
 	}
 
 	s = summary(0, strings.Replace(moved, "new", "second", 1), `holdfast_peer_detour{To="1"} 1`)
-	if v := s.Verdict; len(v.Steps) < 2 || !strings.Contains(v.Steps[1].Text, "--new-addresses") {
+	if v := s.Verdict; !strings.Contains(fmt.Sprint(v.Steps), "still recorded") {
 		t.Errorf("after an exchange of addresses: %+v", v)
 	}
 

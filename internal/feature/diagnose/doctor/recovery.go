@@ -31,15 +31,16 @@ func (f *facts) addNoQuorum(r *findingList, id string, subject *member, args ...
 		advice, instead = adviceRecover, adviceRecoverInstead
 	}
 	if archived := best.archiveAhead(); archived > 0 {
-		advice = adviceNewerArchive + instead
+		advice = adviceNewerArchive + adviceRestoreArchive + instead
 		if f.canRecover(best) && f.hasObservers() {
-			advice = adviceRecoverBehindArchive
+			advice = adviceNewerArchive + adviceRecoverBehindArchive
 		}
 		args = append(args, "archived", archived, "name", best.label(), "revision", best.status.Header.Revision)
 	} else if best != nil && f.overview.GetArchive() {
 		highest += best.describeArchiveComparison()
 	} else if best != nil && f.overview.GetBackupRevision() > 0 {
-		highest += fmt.Sprintf(" If your latest backup goes beyond revision %d, restore that instead.", best.status.Header.Revision)
+		highest += fmt.Sprintf(" A backup that goes beyond revision %d has writes that it lacks.",
+			best.status.Header.Revision)
 	}
 	if len(unreported) > 0 {
 		highest += " The index of " + namesOf(unreported) +
@@ -120,10 +121,11 @@ func (m *member) describeArchiveComparison() string {
 	if ahead := m.metrics.archiveAhead; ahead.is(0) {
 		return " It has everything that is in the archive."
 	} else if ahead.above(0) {
-		return " The archive has the same keys, but is newer. If users, roles or leases have changed since this member was last in the cluster, restore the archive instead."
+		return " The archive has the same keys, but is newer. " +
+			"The member lacks any changes of users, roles and leases since it was last in the cluster."
 	}
-	return fmt.Sprintf(" It has not been compared with the archive. If you can read the archive and it goes beyond revision %d, restore that instead.",
-		m.status.Header.Revision)
+	return fmt.Sprintf(" It has not been compared with the archive. "+
+		"If that goes beyond revision %d, the member lacks writes.", m.status.Header.Revision)
 }
 
 // peerCertificateExpired reports whether a member has reported an expired certificate for its peers.

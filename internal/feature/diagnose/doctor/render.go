@@ -72,9 +72,10 @@ func findingsOf(all []written) []Finding {
 }
 
 // writeFinding fills the placeholders with the arguments. A subject stands for {endpoint}, {name}, {id} and {member}
-// unless an argument does. All text is escaped for terminals.
+// unless an argument does, and {manual} for the condition's section. All text is escaped for terminals.
 func (w renderer) writeFinding(f finding) written {
-	c, values := conditions[f.row], map[string]any{reportedReason: ""}
+	c := conditions[f.row]
+	values := map[string]any{reportedReason: "", "manual": remedy.InManual(Section(c.id))}
 	one, m := written{Finding: Finding{ID: c.id, Severity: c.severity}}, cmp.Or(f.subject, &member{})
 	if f.subject != nil {
 		values["endpoint"], values["name"], values["id"], values["member"] = m, m.label(), m.hexID(), m.handle

@@ -20,7 +20,8 @@ func TestRestoredSide(t *testing.T) {
 		o.Members[0].Metrics = restored + `holdfast_peer_foreign{To="2"} 1` + "\n"
 		o.Members[1].Metrics = other.metrics
 		steps := fmt.Sprint(Summarize(o, nil).Verdict.Steps)
-		if strings.Contains(steps, "began with a restore") != other.named || !strings.Contains(steps, "restore all") {
+		if strings.Contains(steps, "began with a restore") != other.named ||
+			!strings.Contains(steps, "restore the members that were left out") {
 			t.Errorf("with %+v: %s", other, steps)
 		}
 	}

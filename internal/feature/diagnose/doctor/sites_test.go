@@ -142,7 +142,7 @@ func TestAdviceToRecover(t *testing.T) {
 		"without a list": {func(s sites) { s.PeerList = false }, "--force-new-cluster", "holdfast recover"},
 		"following":      {func(s sites) { s.FollowState = "following" }, "--force-new-cluster", "holdfast recover"},
 		"a newer archive": {func(s sites) { s.report(3, "holdfast_archive_ahead_revision 9") },
-			`"holdfast recover --discard-newer"`, "--force-new-cluster"},
+			"also needs --discard-newer", "--force-new-cluster"},
 		"the limits of a restore": {func(s sites) { s.report(3, "holdfast_archive_ahead_revision 9") },
 			"A restore does not stop the old site", "If the restore fails"},
 	} {
@@ -272,7 +272,7 @@ func TestTwoHistories(t *testing.T) {
 	s := newSites().recoverAt(3)
 	s.report(0, `holdfast_peer_foreign{To="http://m1.example:2380"} 1`)
 	steps := fmt.Sprint(Summarize(s.OverviewResponse, nil).Verdict.Steps)
-	if !strings.Contains(steps, "the old site") || !strings.Contains(steps, "recovered too") {
+	if !strings.Contains(steps, "the old site") || !strings.Contains(steps, "give that side up") {
 		t.Errorf("a recovered member that finds another cluster: %s", steps)
 	}
 }

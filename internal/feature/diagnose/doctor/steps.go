@@ -2,15 +2,15 @@ package doctor
 
 import "holdfast/internal/feature/diagnose/remedy"
 
-// This file has the advice that is too long for the table, or that depends on the cluster. A line is a step.
+// This file has the advice that is too long for the table, or that depends on the cluster. A line is a step. A step
+// that can lose data, lock somebody out or lower availability is a remedy.
 
 // The advice for the situations of docs/operations/troubleshooting.md. A test compares the steps with that page.
 const (
 	adviceNobodyAnswers = "Check that --endpoints lists all members, and that no firewall blocks them. " +
 		"Start stopped members with their data directories, then check again: \"holdfast status\".\n" +
 		"If a member does not start, read its log and check its files: \"holdfast doctor --data-dir=DIRECTORY\". " +
-		"One that waits to rejoin after a recovery still has its old data, in place or in removed/. " +
-		"Only if all recovered members are gone for good, put that back and remove its file REPLACED.\n" +
+		"One that waits to rejoin after a recovery still has its old data. {remedy:undo-recovery}\n" +
 		"{remedy:restore}"
 
 	// A survivor cannot tell dead members from a partition, so the steps that rule out a partition come first.
@@ -19,21 +19,17 @@ const (
 		"Then check again: \"holdfast status\".\n"
 	adviceNoSoundSurvivor = adviceBringBack +
 		"Every member that answers is in quarantine, and cannot start a new cluster.\n{remedy:restore}"
-	adviceCompareSurvivors = "Only if they are lost for good, compare the raft index of all survivors " +
-		"while they run. {highest}\n"
-	adviceNoQuorum = adviceBringBack + adviceCompareSurvivors +
-		"Stop all survivors, and make sure that the lost members stay down.\n" +
-		"Start the survivor with the highest index once with --force-new-cluster. Writes that only the lost members had are lost.\n"
-	adviceNewerArchive = adviceBringBack +
-		"Only if they are lost for good, use the archive. It reaches revision {archived}, but {name}, the best survivor that answers, " +
-		"is at revision {revision}. A new cluster from that member would lose acknowledged writes.\n" +
-		"Stop all survivors, move their data directories away and keep them. Make sure that the lost members stay down.\n" +
-		"Restore one member, with --encryption-key if it has one. Start it, then let the others join empty: " +
-		"\"holdfast restore ARCHIVE --data-dir=DIRECTORY\".\n"
-	adviceForceInstead = "If the restore fails, start the best survivor once with its old data " +
-		"and --force-new-cluster. {highest}"
-	adviceGrowAgain      = "Remove that flag, and add members with empty data directories: \"holdfast member add NAME --learner --peer-urls=URL\"."
-	adviceGrowAgainPeers = "Remove that flag, and start the other members of --peers with empty data directories, never with their old data. They join by themselves."
+	adviceCompareSurvivors = "If they do not come back, compare the raft index of all survivors while they run. " +
+		"{highest}\n"
+	adviceNoQuorum     = adviceBringBack + adviceCompareSurvivors + "{remedy:force-new-cluster}\n"
+	adviceNewerArchive = adviceBringBack + "The archive reaches revision {archived}, but {name}, the best survivor " +
+		"that answers, is at revision {revision}. {highest}\n"
+	adviceRestoreArchive = "{remedy:restore-archive}\n"
+	adviceForceInstead   = "If the restore fails, put the survivor's old data back. {remedy:force-new-cluster}"
+	adviceGrowAgain      = "Then leave that flag out, and add members with empty data directories: " +
+		"\"holdfast member add NAME --learner --peer-urls=URL\". Promote each when it has caught up."
+	adviceGrowAgainPeers = "Then leave that flag out. The other members of --peers join by themselves when they " +
+		"start empty."
 
 	adviceMemberDown = "Start {name} again with its data directory. If it runs, check its log and the network. " +
 		adviceAskNewAddress + "Then check again: \"holdfast status\".\n"
@@ -45,16 +41,11 @@ const (
 		"If it was taken out by mistake, list it again and start it. " +
 		"If it only has a new address, add that to --endpoints, and check again."
 
-	adviceTwoClusters = "Find out which side has the right data; it need not be the majority. Stop the members of " +
-		"the other side, and start them with their right data directories, as on a volume that was not mounted. " +
-		"If these are lost, move the wrong ones away, and treat the disks as lost. " +
-		"Then check again: \"holdfast status\"."
-	adviceFinishRestore = "If you are restoring the cluster, stop the members that this restore has left out, move " +
-		"their data away, and restore all of them from the same snapshot. With --peers, start them empty instead. " +
-		"Otherwise take the next step.\n"
-	adviceRestoreAll = "The data of {restored} began with a restore. If you are restoring the cluster to that data, " +
-		"stop the members of the other side, move their data away, and restore all of them from the same snapshot. " +
-		"With --peers, start them empty instead. Otherwise take the next step.\n"
+	adviceTwoClusters = "Find out which side has the right data; it need not be the majority. A member that has " +
+		"started without its volume needs only its right data directory. Then check again: \"holdfast status\".\n" +
+		"{remedy:drop-one-cluster}"
+	adviceFinishRestore = "{remedy:finish-restore}\n"
+	adviceRestoreAll    = "The data of {restored} began with a restore. " + adviceFinishRestore
 
 	adviceRepair     = "{remedy:repair}"
 	adviceAskAnother = "It cannot check a password in that state, so ask another member.\n" + adviceRepair
@@ -63,12 +54,14 @@ const (
 	adviceFenced     = "Point clients at the cluster that has taken over. Do not disarm the alarm, or both clusters accept writes.\n" +
 		"To see which one has taken over, and whether failback is possible, ask the Holdfast cluster: \"holdfast follow status --endpoints=HOLDFAST\"."
 	adviceSourceSilent = "Start the source again, or correct the network or the --follow flags. \"holdfast follow status\" shows the error.\n" +
-		"Only if the source is lost for good, make sure that all its members stay stopped, and take over: \"holdfast follow cutover --source-is-lost\"."
+		"{remedy:take-over}"
 
 	adviceAlarmClears = " The alarm then clears itself within a minute."
-	adviceNoSpace     = "Free space on the member's disk or enlarge it, or delete keys and compact." + adviceAlarmClears
-	adviceNoFiles     = "The member cannot create files. Free inodes (df -i) or space on the disks of its data directory and of --wal-dir." + adviceAlarmClears
-	adviceQuota       = "The keys and values take {live}, and the quota is {quota}. " +
+	adviceNoSpace     = "Free space on the member's disk, or enlarge it." + adviceAlarmClears +
+		" If the disk cannot grow, see {manual}."
+	adviceNoFiles = "The member cannot create files. Free inodes (df -i) or space on the disks of its data " +
+		"directory and of --wal-dir." + adviceAlarmClears
+	adviceQuota = "The keys and values take {live}, and the quota is {quota}. " +
 		"Delete keys until they take less than {target}, " +
 		"or raise --quota-backend-bytes above {needed} on every member." + adviceAlarmClears
 	adviceDisarm       = "No member has this ID, so freeing space does not clear the alarm.\n{remedy:disarm}"
@@ -78,7 +71,8 @@ const (
 	adviceHistory = "The keys and values take {live}; the rest of the store is history. " +
 		"Enlarge the disk, or look for a mistaken deletion first: \"holdfast events --incidents\".\n" +
 		"{remedy:discard-history}\n" +
-		"The alarm then clears itself within a minute. If it stays, delete keys and compact again, or enlarge the disk."
+		"The alarm then clears itself within a minute. If it stays, enlarge the disk, or delete keys that are " +
+		"not needed, and check again."
 	adviceRetention = "\n{remedy:limit-history}"
 
 	adviceAskAsRoot = "Ask as a user with the role root: \"holdfast status --user=root\"."
@@ -93,56 +87,33 @@ const (
 	votersUnaffected = " That does not affect the voters."
 
 	// adviceRecover replaces adviceNoQuorum where "holdfast recover" works.
-	adviceRecover = adviceBringBack + adviceCompareSurvivors +
-		"Make sure that the lost members stay down. " +
-		"Until they meet the recovered one, they can acknowledge writes.\n" +
-		"Stop only the survivor with the highest index, voter or observer. As its user and with its settings, run " +
-		"\"holdfast recover\" there, and start it. The others rejoin. Writes that it lacks are lost."
-	adviceRecoverInstead = "If the restore fails, put the old data of the best survivor back. With its settings, run " +
-		"\"holdfast recover --discard-newer\" there, and start it. {highest}"
+	adviceRecover        = adviceBringBack + adviceCompareSurvivors + "{remedy:recover}"
+	adviceRecoverInstead = "If the restore fails, put the survivor's old data back. " + adviceRecoverOlder
+	adviceRecoverOlder   = "{remedy:recover} Here, the recovery also needs --discard-newer. The writes after " +
+		"revision {revision} then stay only in the archive."
 	// adviceRecoverBehindArchive is for two sites, where a restore leaves the old site able to serve for good.
-	adviceRecoverBehindArchive = adviceBringBack +
-		"Only if they are lost for good, make sure that they stay down, and take one of the next two steps. " +
-		"The archive reaches revision {archived}, but {name}, the best survivor that answers, " +
-		"is at revision {revision}.\n" +
-		"Stop only that survivor. As its user and with its settings, run \"holdfast recover --discard-newer\" there, " +
-		"and start it. The others rejoin, and so does the old site when it returns. The cluster loses the " +
-		"acknowledged writes after revision {revision}, which stay in the archive. {highest}\n" +
-		"Or, if the cluster must have those writes, use the archive. A restore does not stop the old site, so empty " +
-		"its members before they start again. It also leaves the observers as observers, until you change their " +
-		"roles. Stop all survivors, move their data directories away and keep them. Restore one member, with " +
-		"--encryption-key if it has one. Start it, then let the others join empty: " +
-		"\"holdfast restore ARCHIVE --data-dir=DIRECTORY\"."
+	adviceRecoverBehindArchive = adviceRecoverOlder + "\n" +
+		"Take this step instead if the cluster must have those writes. A restore does not stop the old site, and " +
+		"leaves the observers as observers. {remedy:restore-archive}"
 	adviceOnlyObservers = "Only observers answer. If they are merely cut off, the voters still serve. "
 
 	adviceStaleObservers = "The voters may have been bootstrapped again or restored, and the only copy of the " +
-		"earlier data may be at {stale}. If the voters have merely started without their volumes, stop them, and " +
-		"start them with these. Otherwise take one of the next two steps.\n" +
-		"To keep the data of the voters, stop {stale}. Move the data there away and keep it, and start again. " +
-		"An empty member joins by itself.\n" +
-		"To keep the earlier data, stop all other members, and move their data away. Stop one observer with the " +
-		"earlier data, run \"holdfast recover\" there, and start all members. What the voters have acknowledged " +
-		"since they began anew is lost."
+		"earlier data may be at {stale}. Voters that have merely started without their volumes need only these.\n" +
+		"{remedy:drop-one-cluster}\n" +
+		"If you give up the voters, take this step at {stale} before you start them again. {remedy:recover}"
 
-	adviceStopOneRecovery = "keep the side whose writes matter more. Stop every member of the other side, observers " +
-		"too. Move the data of each away and keep it, and start them again. They join empty."
 	// A recovered member reports only that another cluster answers, and not which history that has.
-	adviceForeignAfterRecovery = "The data of {recovered} was recovered. If the other side is the old site, " +
-		"stop its members now, because what they acknowledge is lost. " +
-		"Start them when both sides reach each other, and they rejoin.\n" +
-		"If the other side was recovered too, " + adviceStopOneRecovery + "\nIn any other case: "
+	adviceForeignAfterRecovery = "The data of {recovered} was recovered. {remedy:stop-old-site}\n"
 )
 
 // The advice for members with new addresses, with and without a quorum.
 const (
 	adviceUpdateURL    = "{remedy:record-address}"
-	adviceNewAddresses = "Put the new addresses of all members into --peers or --initial-cluster, on every member. " +
-		"Keep the data directories.\n" +
-		"Restart every member with --new-addresses. That needs no quorum, and loses no write.\n" +
-		"Check again, and remove the flag when the cluster is healthy: \"holdfast status\"."
-	adviceAddressTaken = "Keep {name} running. If member {holder} has its data, start it at its own new address " +
-		"with --new-addresses. Then check again: \"holdfast status\".\n" +
-		"{remedy:remove}"
+	adviceNewAddresses = "{remedy:renumber}"
+	// adviceAddressInUse is for members that have exchanged their addresses.
+	adviceAddressInUse = "A member that runs is still recorded at that address. See {manual}."
+	adviceAddressTaken = "Keep {name} running. If member {holder} has its data, start it at its own new address. " +
+		"Then check again: \"holdfast status\".\n{remedy:remove}"
 	// Only a member itself knows that it has moved, so it must be asked.
 	adviceAskNewAddress = "If a machine has a new address, give it to its member and to --endpoints. "
 )
@@ -154,11 +125,8 @@ const adviceJoint = "A change of the voters has not finished, so a majority of t
 const adviceDiverged = "This happens when members return from disk copies of different ages. " +
 	"This member's copy may be the older or the newer one. " +
 	"Stop this member, and save its data: \"holdfast snapshot export DIRECTORY diverged.db\".\n" +
-	"To keep this member's history, back up the others and stop them. Move their data directories away. " +
-	"Start this member once with --force-new-cluster, and let the others join it empty. " +
-	"Without --peers, each of them must be added as a new member first.\n" +
-	"To keep the history of the others, move this member's data directory away, and replace it like a member " +
-	"whose disk is lost. If the others have no quorum, first start one of them with --force-new-cluster."
+	"{remedy:keep-diverged}\n" +
+	"To keep the history of the others, treat this member as the wrong side. {remedy:drop-one-cluster}"
 
 // adviceNoLocalServer is for a user who has named no cluster, and finds no server on this machine.
 const adviceNoLocalServer = "{remedy:start-server}\n" +
@@ -171,11 +139,10 @@ const adviceMemberDiskFull = "Free space on the disk of its data directory and o
 	"The member then catches up by itself, for which it may need room for a second store. " +
 	"Then check again: \"holdfast status\".\n" +
 	"If other members are down, start them. They can have a quorum without this member.\n" +
-	"If the disk cannot grow, delete keys and compact while the others have a quorum. " +
-	"Then replace this member by an empty one, because it applies no deletions."
+	"If the disk cannot grow, see {manual}."
 
 const adviceRoomToDelete = "A large deletion can stop the member {name} until you free {missing} on its disk, " +
-	"or enlarge it. If you cannot, delete in small parts, and compact after each."
+	"or enlarge it. If you cannot, delete only in small parts. See {manual}."
 
 const adviceRoomToReclaim = "Free {room} on the member's disk, or enlarge it. " +
 	"The member needs that room to remove compacted data, and then does so by itself."
@@ -187,8 +154,7 @@ const advicePinned = "A backup, a slow read or an archive that is behind keeps {
 	"Let it finish or end it, or free space on the member's disk." + adviceAlarmClears
 
 // etcd's quota also counts history.
-const adviceQuotaOfEtcd = "Compact and delete what is not needed, " +
-	"or raise --quota-backend-bytes before writes are refused."
+const adviceQuotaOfEtcd = "Raise --quota-backend-bytes before writes are refused, or see {manual}."
 
 const adviceAddressesFirst = "Record the new addresses of the members first."
 

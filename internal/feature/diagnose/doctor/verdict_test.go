@@ -227,7 +227,8 @@ func TestVerdictOfOverview(t *testing.T) {
 	c := model{{id: 1, running: true}, {id: 2}, {id: 3}}
 	o := c.overview(c[0])
 	o.PeerList = true
-	if text := fmt.Sprint(Summarize(o, nil).Verdict); !strings.Contains(text, "never with their old data") || strings.Contains(text, "member add") {
+	if text := fmt.Sprint(Summarize(o, nil).Verdict); !strings.Contains(text, "again with their old data") ||
+		strings.Contains(text, "member add") {
 		t.Errorf("a lost majority with --peers: %s", text)
 	}
 }

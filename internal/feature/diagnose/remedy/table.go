@@ -3,7 +3,8 @@ package remedy
 // All lists the remedies.
 var All = []*Remedy{StartServer, Undelete, DiscardHistory, LimitHistory, Disarm, Repair, Rejoin, Replace, Remove,
 	Restore, RecordAddress, TakeDirectory, FinishUpgrade,
-	Recover, ForceNewCluster, UndoRecovery, Renumber, DropOneCluster, FinishRestore, Overrule, StartEmpty, AddMember}
+	Recover, ForceNewCluster, UndoRecovery, Renumber, DropOneCluster, FinishRestore, Overrule, StartEmpty, AddMember,
+	RestoreArchive, KeepDiverged, StopOldSite, TakeOver}
 
 var (
 	dataIsLost = need{clause: "the member's data is lost or damaged"}
