@@ -3,41 +3,137 @@ package lint
 import (
 	"go/ast"
 	"go/token"
+	"maps"
 	"regexp"
 	"slices"
 	"strconv"
+	"strings"
 	"testing"
 )
 
-// ofARemedy matches dangerous advice that only package remedy may give.
-var ofARemedy = regexp.MustCompile(`(?i)"holdfast (serve"|compaction |alarm disarm|user passwd root|member (remove|promote) \{)` +
-	`|"ch(mod|own) |\brestore [\w -]+ from a backup`)
+const remedyPackage = "internal/feature/diagnose/remedy"
 
-// releasedErrors are errors of the API, which stay as they were released.
-var releasedErrors = []string{
-	"there is no other member from which the state could be fetched; restore the member from a backup",
+// ofARemedy matches dangerous advice, which only package remedy may give.
+var ofARemedy = regexp.MustCompile(`(?i)` + strings.Join([]string{
+	`(\b(run|use|with):? "?|\()(holdfast|etcdctl) (serve"|compaction |alarm disarm|user passwd root|auth disable|` +
+		`member (add|remove|replace|update|promote)|recover"|restore|upgrade finish|del )`,
+	`"ch(mod|own) |\brm -`,
+	`\brestore ((a|the|the last) (backup|snapshot|archive)|all members|both|it like|[\w -]+ from a (backup|snapshot))`,
+	`\bmove (its |their |the |that |these |wrong )+(data|director|files|ones)[\w ]* (away|aside)`,
+	`\b(start|restart) [^.;:]+ with (--force-new-cluster|--new-addresses|an empty)|\bstart (it|them) empty`,
+	`\b(or|and|then|first) (compact|remove (it|them|the member|this member)|replace (it|the member|this member))\b`,
+	`\bremove (the|its) file [A-Z%]|\bstop (all|the) (its |other )?members`,
+}, "|"))
+
+// keptAdvice has the beginnings of texts that match ofARemedy and stay, each with the reason.
+var keptAdvice = map[string]string{
+	"there is no other member from which the state": errorOfTheAPI,
+	"the cluster has machine version %d, which":     errorOfTheAPI,
+	"%v is not connected: start or remove it":       errorOfTheAPI,
+	"%w: this needs version %d, and the cluster":    errorOfTheAPI,
+
+	"%s moves to %s. Start it with --new-addresses":  stepOfACommand,
+	"The log of %s reaches entry %d":                 stepOfACommand,
+	"nothing was changed, because Holdfast may":      stepOfACommand,
+	"%w. Nothing was changed: if the etcd has taken": stepOfACommand,
+
+	"--follow would have no effect, because": "the member has checked that its cluster has no data to lose",
 }
 
-// The messages of a member and of the doctor do not repeat a remedy. The help of commands may name any command.
+const (
+	errorOfTheAPI  = "errors of the API stay as they were released"
+	stepOfACommand = "the operator has begun this procedure, and its command states the cost and asks"
+)
+
+// helpFields are the fields of a command whose texts are its help, which may name any command.
+var helpFields = []string{"Use", "Short", "Long", "Example"}
+
+// dangerousAdvice returns the texts of a file that match ofARemedy, by their positions.
+func dangerousAdvice(f File) map[string]string {
+	found := map[string]string{}
+	ast.Inspect(f.syntax, func(n ast.Node) bool {
+		if field, ok := n.(*ast.KeyValueExpr); ok {
+			name, _ := field.Key.(*ast.Ident)
+			return name == nil || !slices.Contains(helpFields, name.Name)
+		}
+		text := joinedText(n)
+		if strings.Contains(text, " ") && ofARemedy.MatchString(text) {
+			found[f.tokens.Position(n.Pos()).String()] = text
+			return false
+		}
+		return true
+	})
+	return found
+}
+
+// No message repeats a remedy, or gives dangerous advice without a precondition and a cost.
 func TestRemediesAreSaidOnce(t *testing.T) {
 	tree, err := readTree(repository)
 	if err != nil {
 		t.Fatal(err)
 	}
-	layers := []string{"daemon", "api", "feature", "cluster", "state", "storage"}
+	unused := maps.Clone(keptAdvice)
 	for _, f := range tree.files {
-		checked := slices.ContainsFunc(layers, func(layer string) bool { return within(f.dir(), "internal/"+layer) })
-		if !checked || f.syntax == nil || f.isTest() || f.dir() == "internal/feature/diagnose/remedy" {
+		isProduct := within(f.dir(), "cmd") || within(f.dir(), "internal") && !within(f.dir(), "internal/testkit")
+		// The table of settings is the help of "serve".
+		if !isProduct || f.syntax == nil || f.isTest() || f.dir() == remedyPackage || f.dir() == "internal/config" {
 			continue
 		}
-		ast.Inspect(f.syntax, func(n ast.Node) bool {
-			text := joinedText(n)
-			found := ofARemedy.FindString(text)
-			if found != "" && !slices.Contains(releasedErrors, text) {
-				t.Errorf("%s says %s: state the fact, and attach a remedy", f.tokens.Position(n.Pos()), found)
+	texts:
+		for position, text := range dangerousAdvice(f) {
+			for beginning := range keptAdvice {
+				if strings.HasPrefix(text, beginning) {
+					delete(unused, beginning)
+					continue texts
+				}
 			}
-			return found == ""
-		})
+			t.Errorf("%s says %q: state the fact, and attach a remedy", position, ofARemedy.FindString(text))
+		}
+	}
+	for beginning := range unused {
+		t.Errorf("the exception %q is no longer needed", beginning)
+	}
+}
+
+func TestDangerousAdviceIsFound(t *testing.T) {
+	for source, dangerous := range map[string]bool{
+		`"the store is damaged; " + "restore a backup"`:           true,
+		`"move the directory away, and start with an empty one"`:  true,
+		`"free up space, or compact"`:                             true,
+		`"it has run before (holdfast member remove %v)"`:         true,
+		`"\"holdfast recover\" has replaced this history"`:        false,
+		`command{Long: "Run \"holdfast recover\" on a survivor"}`: false,
+	} {
+		f := newTree(map[string]string{"a.go": "package a\nvar _ = " + source}).files[0]
+		if found := dangerousAdvice(f); (len(found) > 0) != dangerous {
+			t.Errorf("%s: found %v", source, found)
+		}
+	}
+}
+
+// Each remedy is named by a test of real processes, which follows its printed steps.
+func TestRemediesAreFollowed(t *testing.T) {
+	tree, err := readTree(repository)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var table, tests string
+	for _, f := range tree.files {
+		switch {
+		case f.dir() == remedyPackage && !f.isTest():
+			table += f.Content
+		case f.dir() == "test/e2e":
+			tests += f.Content
+		}
+	}
+	remedies := regexp.MustCompile(`(\w+) += &Remedy\{`).FindAllStringSubmatch(table, -1)
+	if len(remedies) == 0 {
+		t.Fatal("found no remedy")
+	}
+	for _, r := range remedies {
+		if !regexp.MustCompile(`stepsOf\(remedy\.` + r[1] + `,|remedy\.` + r[1] + `\.Summary\(`).MatchString(tests) {
+			t.Errorf("no test in test/e2e takes the steps of remedy.%s from the printed output", r[1])
+		}
 	}
 }
 
