@@ -11,8 +11,8 @@ var (
 		goal:  "continue from the survivor with the latest log",
 		cost:  "Writes that it lacks are lost.",
 		steps: "Make sure that the lost members stay down, and stop only that survivor. As its user and with its " +
-			`settings, run "holdfast recover" there, and start it. The others rejoin as observers. To give them ` +
-			`votes, run "holdfast member roles --voters=NAMES".`,
+			`settings, run "holdfast recover" there, and start it. The others rejoin, as observers if they were ` +
+			`down. To give them votes, run "holdfast member roles --voters=NAMES".`,
 	}
 	ForceNewCluster = &Remedy{
 		Name:  "force-new-cluster",

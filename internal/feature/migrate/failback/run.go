@@ -16,7 +16,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"holdfast/internal/feature/diagnose/remedy"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/throttle"
 )
@@ -323,7 +322,7 @@ func (r *run) compare(ctx context.Context) error {
 }
 
 // SeeBackBySnapshot ends an error after which the etcd cannot be brought up to date. Its data may still be needed.
-var SeeBackBySnapshot = "See " + remedy.InManual("migration.md#back-by-a-snapshot")
+const SeeBackBySnapshot = "See migration.md#back-by-a-snapshot in the manual"
 
 var errAhead = errors.New("it holds something else, or somebody has written there. Nothing was changed there. " +
 	SeeBackBySnapshot)
