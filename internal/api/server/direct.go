@@ -13,6 +13,7 @@ import (
 	"holdfast/internal/api/requestmem"
 	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/cluster/health"
+	"holdfast/internal/cluster/tenancy"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/machine"
@@ -48,12 +49,17 @@ func directProposal[R access.Proposable](k command.Kind,
 			p := &directCall{s: s, m: m, call: call, start: start, claim: claim}
 			defer p.s.recoverPanic(p.m.full)
 			c, err := authorisedCommand(call.Context(), s, access.AsApplied, k, &request, payload)
-			if err != nil || !s.node.Tenants().Fits(c.User, &request) {
+			fits := false
+			if err == nil {
+				p.room, fits = s.node.Tenants().TryClaim(c.User, &request)
+			}
+			if !fits {
 				claim.Close()
 				return false
 			}
 			p.begin()
 			if err := s.admit(call.Context(), m, &s.unaryVersions); err != nil {
+				p.room.Release()
 				p.fail(err)
 				return true
 			}
@@ -71,6 +77,7 @@ type directCall struct {
 	call  *grpcserver.Call
 	start time.Time
 	claim *requestmem.Claim
+	room  tenancy.Claim
 
 	demand command.Demand // of a write; it is here to save an allocation
 }
@@ -81,6 +88,7 @@ func (p *directCall) Canceled() bool { return p.call.Cancelled() }
 // OnResult answers the call with the state machine's reply. alone means that no other answers are expected soon.
 // ErrFenced means that a migration stops writes: until it is undone (a fence), or briefly during a failback (a hold).
 func (p *directCall) OnResult(reply machine.Reply, err error, alone bool) {
+	p.room.Release() // now, because the ordinary handler may claim the room again
 	p.s.stats.SampleEffect(p.call.Context(), p.m.name, p.call.Request(), &reply)
 	switch {
 	case err != nil:

@@ -58,7 +58,7 @@ type Options struct {
 	Findings func(*pb.StatusResponse, []*dto.MetricFamily) map[string]string
 
 	MinLeaseTTL    int64         // in seconds; shorter TTLs are raised to it; default 2, as in etcd
-	RequestTimeout time.Duration // of a health check's read; default 7 s
+	RequestTimeout time.Duration // of a health check's read, and of a wait for a tenant's room; default 7 s
 	ReadTime       time.Duration // for a client to read a large answer while others wait for the budget; see readRate
 	QuotaBytes     int64         // the quota that Status reports; default 2 GiB, as in etcd
 

@@ -8,6 +8,7 @@ import (
 	"holdfast/internal/api/access"
 	"holdfast/internal/api/rpcerror"
 	queue "holdfast/internal/cluster/proposal"
+	"holdfast/internal/cluster/tenancy"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/listener"
 	"holdfast/internal/state/auth"
@@ -44,10 +45,13 @@ func propose[R access.Proposable](ctx context.Context, s *Server, k command.Kind
 // request. It proposes again if the command was refused because rights changed meanwhile, or because a failback to etcd
 // paused writes briefly (a hold). Errors are gRPC statuses.
 func proposeReply[R access.Proposable](ctx context.Context, s *Server, k command.Kind, request *R, payload []byte) (machine.Reply, error) {
+	var room tenancy.Claim
+	defer room.Release()
 	return s.proposeBuilt(ctx, func() (command.Command, error) {
+		room.Release() // an earlier attempt has had no effect
 		c, err := authorisedCommand(ctx, s, access.Current, k, request, payload)
 		if err == nil {
-			err = s.checkLimits(ctx, c.User, request)
+			room, err = s.claimLimits(ctx, c.User, request)
 		}
 		c.Demand = demandOf(ctx, &command.Demand{Client: command.ClientIn(ctx)}, request)
 		return c, err

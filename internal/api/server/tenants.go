@@ -1,10 +1,13 @@
 package server
 
 import (
+	"cmp"
 	"context"
+	"errors"
 
 	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/cluster/health"
+	"holdfast/internal/cluster/node"
 	"holdfast/internal/cluster/tenancy"
 	"holdfast/internal/lib/ident"
 )
@@ -12,14 +15,27 @@ import (
 // This file applies the limits of tenants and the owners of leases to requests. Package tenancy decides about the
 // limits, and package auth about the owners.
 
-// checkLimits returns a gRPC status if a user's write or grant exceeds a limit of a tenant. It may wait.
-func (s *Server) checkLimits(ctx context.Context, user string, request any) error {
-	if s.node.Tenants().Fits(user, request) || s.node.Tenants().Check(user, request) == nil {
-		return nil
+// claimLimits claims room for a user's write or grant within the limits of tenants. It may wait. The caller must
+// release the claim when it has the outcome. The error is a gRPC status.
+func (s *Server) claimLimits(ctx context.Context, user string, request any) (tenancy.Claim, error) {
+	if claim, ok := s.node.Tenants().TryClaim(user, request); ok {
+		return claim, nil
 	}
-	// Another member may have just acknowledged a deletion or a higher limit.
-	s.Access.CatchUp(ctx)
-	return s.refuse(s.node.Tenants().Check(user, request))
+	// Without a majority, the writes that it waits for would take their turns to time out.
+	limited, cancel := context.WithTimeout(ctx, s.o.RequestTimeout)
+	defer cancel()
+	claim, err := s.node.Tenants().Claim(limited, user, request)
+	if _, refused := errors.AsType[*tenancy.Refusal](err); refused {
+		s.Access.CatchUp(ctx) // another member may have just acknowledged a deletion or a higher limit
+		claim, err = s.node.Tenants().Claim(limited, user, request)
+	}
+	if r, refused := errors.AsType[*tenancy.Refusal](err); refused {
+		return claim, s.refuse(r)
+	}
+	if err != nil {
+		return claim, rpcerror.ProposalFailed(cmp.Or(ctx.Err(), node.ErrTimeout))
+	}
+	return claim, nil
 }
 
 // refuse records a refusal and returns its gRPC status. It returns nil for nil.

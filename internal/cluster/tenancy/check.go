@@ -11,20 +11,6 @@ import (
 
 // This file finds the demand of a request, and asks Decide.
 
-// Fits reports whether a user's request is certainly within all limits. It takes each put for a new key, so it reads
-// nothing and never blocks. request is a pointer to a type of package command.
-func (l *Ledger) Fits(user string, request any) bool {
-	return l.judge(user, request, nil).Limit == None
-}
-
-// Check returns why a user's request is refused, or nil. It reads the keys that the request puts, so it may block.
-func (l *Ledger) Check(user string, request any) *Refusal {
-	if r := l.judge(user, request, l.machine.KV()); r.Limit != None {
-		return &r
-	}
-	return nil
-}
-
 // CheckWatch returns why a user who has so many watches at this member may not have one more, or nil.
 func (l *Ledger) CheckWatch(user string, watches int) *Refusal {
 	if a := l.accountOf(user); a != nil {
@@ -35,47 +21,50 @@ func (l *Ledger) CheckWatch(user string, watches int) *Refusal {
 	return nil
 }
 
-// judge returns the first refusal of a request. Its Limit is None if there is none. kv is as in scale.
-func (l *Ledger) judge(user string, request any, kv *mvcc.Store) (r Refusal) {
+// judge claims room for a request. Its results are those of Ledger.claim. kv is as in scale.
+func (l *Ledger) judge(user string, request any, kv *mvcc.Store) (_ Claim, _ Refusal, busy <-chan struct{}) {
 	all := l.accounts.Load()
 	if all == nil {
-		return r
+		return Claim{}, Refusal{}, nil
 	}
+	shares := make([]share, 0, 4) // most transactions concern one tenant
 	switch q := request.(type) {
 	case *command.LeaseGrant:
 		if a := all.byName[user]; a != nil {
-			return l.decide(a, Usage{Leases: int64(l.machine.Leases().CountOwnedBy(user))}, Demand{Leases: 1})
+			held := Usage{Leases: int64(l.machine.Leases().CountOwnedBy(user))}
+			return Claim{}, l.decide(a, held, Demand{Leases: 1}), nil
 		}
 	case *command.Put:
 		if a := all.ofKey(q.Key); a != nil {
-			return l.decide(a, Usage{}, scale{a.prefix, kv}.put(q))
+			shares = append(shares, share{a, scale{a.prefix, kv}.put(q)})
 		}
 	case *command.Txn:
-		var judged [4]*account // most transactions concern one tenant
-		list := judged[:0]
 		eachPut(q, func(p *command.Put) {
-			if a := all.ofKey(p.Key); a != nil && r.Limit == None && !slices.Contains(list, a) {
-				list = append(list, a)
-				r = l.decide(a, Usage{}, scale{a.prefix, kv}.txn(q))
+			a := all.ofKey(p.Key)
+			if a != nil && !slices.ContainsFunc(shares, func(s share) bool { return s.account == a }) {
+				shares = append(shares, share{a, scale{a.prefix, kv}.txn(q)})
 			}
 		})
 	}
-	return r
+	if len(shares) == 0 || l.suspended() {
+		return Claim{}, Refusal{}, nil
+	}
+	return l.claim(shares)
 }
 
-// decide asks Decide. held has the leases and watches of the account, as far as d needs them.
+// decide asks Decide about leases or watches. held has those of the account, as far as d needs them.
 func (l *Ledger) decide(a *account, held Usage, d Demand) Refusal {
-	l.mu.Lock()
-	t, u := a.tenant, l.usageOf(a)
-	l.mu.Unlock()
-	u.Leases, u.Watches = held.Leases, held.Watches
-	limit := Decide(t.Limits, u, d)
-	// After a return to etcd, the cluster only passes requests on, and nobody could raise the limit.
-	if limit != None && l.machine.Following().Refuses() != nil {
-		limit = None
+	if l.suspended() {
+		return Refusal{}
 	}
-	return Refusal{t, limit}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return Refusal{a.tenant, Decide(a.tenant.Limits, held, d)}
 }
+
+// suspended reports whether no limit holds. After a return to etcd, the cluster only passes requests on, and nobody
+// could raise a limit.
+func (l *Ledger) suspended() bool { return l.machine.Following().Refuses() != nil }
 
 // eachPut calls do for the puts in all branches of t.
 func eachPut(t *command.Txn, do func(*command.Put)) {

@@ -54,6 +54,7 @@ type account struct {
 	atOpening int64 // the size when the account was opened, if counted
 	grown     int64 // since then
 	traffic   traffic
+	underWay  underWay
 	refusals  [limits]uint64
 	refusedAt [limits]time.Time
 }

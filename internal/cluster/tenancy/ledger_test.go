@@ -2,6 +2,7 @@ package tenancy
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"testing"
@@ -207,6 +208,21 @@ func TestSizesEqualScan(t *testing.T) {
 	if counted < 300 {
 		t.Errorf("only %d sizes were compared", counted)
 	}
+}
+
+// Fits reports whether TryClaim admits a request, and keeps no claim.
+func (r *rig) Fits(user string, request any) bool {
+	claim, ok := r.TryClaim(user, request)
+	claim.Release()
+	return ok
+}
+
+// Check returns the refusal of Claim, and keeps no claim.
+func (r *rig) Check(user string, request any) *Refusal {
+	claim, err := r.Claim(context.Background(), user, request)
+	claim.Release()
+	refusal, _ := errors.AsType[*Refusal](err)
+	return refusal
 }
 
 // Writes during a scan count once, and nothing is refused for the size before the scan has ended (T2).

@@ -3,13 +3,14 @@
 //
 // Invariants:
 //
-//	T1  Nothing here affects the result of a command. A limit is checked before a request is proposed, so requests
-//	    that are under way may exceed it.
+//	T1  Nothing here affects the result of a command. A limit is checked before a request is proposed, so grants
+//	    that are under way may exceed it, and so may writes that are under way at other members.
 //	T2  A counted size equals a scan of the prefix at the last applied batch. Until it is counted, nothing is refused
 //	    for it.
 //	T3  A request that puts nothing, grants no lease and creates no watch is never refused. Neither is a put refused
 //	    for the size, unless it makes the prefix grow.
 //	T4  Without tenants nothing is counted. With tenants, a put that fits allocates nothing here.
+//	T5  The writes that hold a Claim fit into size and rate together. A claim delays other writes, and refuses none.
 //
 // Use: Decide is the one decision. A Ledger collects its facts for one store.
 package tenancy

@@ -8,6 +8,8 @@ import (
 	"net/http"
 	"regexp"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -255,4 +257,56 @@ func (w *world) checkReports() {
 		}
 		return nil
 	})
+}
+
+// atOnce has sixteen writers put values of 50 kB at a follower until each is refused or has put twenty. It returns the
+// number of puts, and the refusals. The slow link keeps the writes under way together.
+func (w *world) atOnce(key func(writer, i int) string) (puts int64, refusals error) {
+	leader := w.Leader()
+	follower := w.Others(leader)[0]
+	ann := w.login("ann", follower)
+	w.Net.Delay(leader.Host, follower.Host, 20*time.Millisecond)
+	var done atomic.Int64
+	errs := make([]error, 16)
+	var writers sync.WaitGroup
+	for writer := range errs {
+		writers.Go(func() {
+			for i := 0; i < 20 && errs[writer] == nil; i++ {
+				if errs[writer] = w.put(ann, key(writer, i), 50_000); errs[writer] == nil {
+					done.Add(1)
+				}
+			}
+		})
+	}
+	writers.Wait()
+	return done.Load(), errors.Join(errs...)
+}
+
+// The writes under way at a member stay within size and rate, and leave the room for locks (tenancy.T5).
+func TestWritesUnderWay(t *testing.T) {
+	const size = 1 << 20 // twenty values fit
+	newKeys := func(writer, i int) string { return fmt.Sprint("/ann/", writer, "-", i) }
+	ownKey := func(writer, _ int) string { return fmt.Sprint("/ann/", writer) }
+	for name, c := range map[string]struct {
+		rate int64
+		key  func(writer, i int) string
+		puts int64
+		want error
+	}{
+		"a leak":                {0, newKeys, 20, rpctypes.ErrNoSpace},
+		"overwrites, at a rate": {1, ownKey, 20, rpctypes.ErrTooManyRequests},
+		"overwrites that fit":   {0, ownKey, 320, nil},
+	} {
+		t.Run(name, func(t *testing.T) {
+			membertest.Virtual(t, func(t *testing.T) {
+				w := newWorld(t, 3)
+				ann := w.add("ann", &limits{Size: proto.Int64(size), Rate: proto.Int64(c.rate)})
+				puts, err := w.atOnce(c.key)
+				if w.wantError("the writers", err, c.want); puts != c.puts {
+					t.Errorf("%d values were put, want %d", puts, c.puts)
+				}
+				w.must(nil, w.put(ann, "/ann/leader", 2, clientv3.WithLease(w.grant(ann, 60))))
+			})
+		})
+	}
 }
