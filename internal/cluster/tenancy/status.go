@@ -18,6 +18,9 @@ type Status struct {
 	RecentRate int64          // bytes that were put in a second, averaged over about a minute
 	Refusals   [limits]uint64 // since the store was opened
 	Refusing   [limits]bool   // a request was refused within refusingTime
+	// The sum and the maximum of the watches over the members, or 0 if they are unknown. When members stop, their
+	// clients' watches move to the others, and one beyond the limit is lost for good.
+	AllWatches, MostWatches int64
 }
 
 // Warning says that a tenant is near or at a limit.
@@ -28,22 +31,28 @@ type Warning struct {
 	Reached       bool  // nothing more fits, or a request was refused lately
 
 	limits command.TenantLimits
+	sum    int64 // of the watches at all members, if only that is near the limit
 }
 
 // Warnings returns the limits of which the tenant uses four fifths or more, or which have refused a request lately.
 func (s *Status) Warnings() (list []Warning) {
 	l, u := s.Limits, s.Usage
-	add := func(limit Limit, used, allowed int64) {
-		if allowed > 0 && (5*used >= 4*allowed || s.Refusing[limit]) {
-			list = append(list, Warning{s.Name, limit, used, allowed, used >= allowed || s.Refusing[limit], l})
+	near := func(used, allowed int64) bool { return allowed > 0 && 5*used >= 4*allowed }
+	add := func(limit Limit, used, allowed int64) (added bool) {
+		if added = near(used, allowed) || allowed > 0 && s.Refusing[limit]; added {
+			list = append(list, Warning{s.Name, limit, used, allowed, used >= allowed || s.Refusing[limit], l, 0})
 		}
+		return added
 	}
 	add(Size, u.Size, l.Size)
 	if l.Rate > 0 {
 		add(Rate, u.Debt, Burst(l))
 	}
 	add(Leases, u.Leases, l.Leases)
-	add(Watches, u.Watches, l.Watches)
+	onlySumIsNear := near(s.AllWatches, l.Watches) && !near(s.MostWatches, l.Watches) // or that member warns
+	if !add(Watches, u.Watches, l.Watches) && onlySumIsNear {
+		list = append(list, Warning{s.Name, Watches, u.Watches, l.Watches, false, l, s.AllWatches})
+	}
 	return list
 }
 
@@ -52,7 +61,11 @@ func (w Warning) String() string {
 	if w.Reached {
 		return fmt.Sprintf("tenant %q has reached its limit of %s", w.Tenant, describe(w.Limit, w.limits))
 	}
-	return fmt.Sprintf("tenant %q is near its limit of %s", w.Tenant, describe(w.Limit, w.limits))
+	text := fmt.Sprintf("tenant %q is near its limit of %s", w.Tenant, describe(w.Limit, w.limits))
+	if w.sum > 0 {
+		text += fmt.Sprintf(", with %d at all members together", w.sum)
+	}
+	return text
 }
 
 // describe returns the value of a limit with its unit.

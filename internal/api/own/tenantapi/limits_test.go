@@ -21,6 +21,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"holdfast/internal/cluster/leadertask"
+	"holdfast/internal/feature/diagnose/record"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/testkit/membertest"
 )
@@ -309,4 +310,31 @@ func TestWritesUnderWay(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Watches that would not fit at one member make a tenant near its limit, in the list and in the members' reports.
+func TestWatchesAtSeveralMembers(t *testing.T) {
+	membertest.Virtual(t, func(t *testing.T) {
+		w := newWorld(t, 3)
+		first := w.add("ann", &limits{Watches: proto.Int64(10)})
+		w.must(w.watch(first, "/ann/k", 6))
+		if tenant := w.countedAt(first)[0]; len(tenant.Warnings) > 0 {
+			t.Errorf("with six watches, the list has %v", tenant)
+		}
+		w.must(w.watch(w.login("ann", w.Members[1]), "/ann/k", 6))
+		isNear := func(warnings []*holdfastpb.TenantWarning) bool {
+			return len(warnings) == 1 && !warnings[0].Reached && strings.Contains(warnings[0].Text, "12 at all members")
+		}
+		if tenant := w.countedAt(w.login("ann", w.Members[2]))[0]; tenant.Usage.Watches != 6 || !isNear(tenant.Warnings) {
+			t.Errorf("the list has %v", tenant)
+		}
+		time.Sleep(record.Interval + time.Second)
+		overview, err := holdfastpb.NewOverviewClient(first.ActiveConnection()).Get(w.ctx, &holdfastpb.OverviewRequest{})
+		w.must(overview, err)
+		for _, m := range overview.Members {
+			if isNear(m.Details.TenantWarnings) != (m.Member.Name != "m3") {
+				t.Errorf("%s reports %v", m.Member.Name, m.Details.TenantWarnings)
+			}
+		}
+	})
 }

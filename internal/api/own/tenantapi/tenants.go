@@ -7,6 +7,7 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"sync/atomic"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -26,7 +27,8 @@ import (
 // Service has the handlers.
 type Service struct {
 	holdfastpb.UnimplementedTenantsServer
-	host *server.Host
+	host   *server.Host
+	polled atomic.Pointer[[]map[string]localUsage] // see poll
 }
 
 // Register adds the service to a server.
@@ -41,7 +43,10 @@ func Register(host *server.Host) *Service {
 	})
 	host.Collect(service.reportMetrics)
 	news := &news{told: map[subject]told{}}
-	host.EachPeriod(func() { news.report(service.statuses(), host.Record.Report) })
+	host.EachPeriod(func() {
+		service.poll()
+		news.report(service.statuses(), host.Record.Report)
+	})
 	return service
 }
 

@@ -22,7 +22,8 @@ func listCommand(f *connect.Program) *cobra.Command {
 		Long: `Show the tenants, with their usage beside each limit. A tenant sees only itself.
 
 The rate is the average of about a minute. The watches are those of the member that has most. The last column names the
-limits of which four fifths are used, and those that are reached.`,
+limits of which four fifths are used, and those that are reached. For the four fifths, the watches of all members count
+together.`,
 	}
 	cmd.Args = cmdline.Args(cobra.MaximumNArgs(1), "tenant list takes one name or none, and got %d arguments")
 	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
