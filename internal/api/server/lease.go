@@ -213,14 +213,21 @@ func (s *Server) leaseLeases(ctx context.Context, request []byte) (*answer, erro
 
 // listsLease reports whether a caller's list has a lease. The owner of a lease alone decides that. For other leases
 // etcd's rule holds: the list fails unless the caller may read all their keys. For a tenant such a lease is only left
-// out, because its list would never work.
+// out, because its list would never work. So is one without keys: a tenant's clean-up must not revoke that of root.
 func (s *Server) listsLease(who access.Caller, l lease.Lease) (bool, error) {
 	if l.Owner != "" {
 		return who.Users.AllowLease(who.ID.Name, l.Owner) == nil, nil
 	}
-	err := who.Users.Allow(who.ID, &command.LeaseTimeToLive{ID: l.ID, Keys: true}, s.leaseKeys)
-	if errors.Is(err, auth.ErrPermissionDenied) && who.Users.Tenant(who.ID.Name) != nil {
-		return false, nil
+	hasKeys := false
+	keys := func(id ident.LeaseID, yield func([]byte) bool) {
+		s.leaseKeys(id, func(key []byte) bool {
+			hasKeys = true
+			return yield(key)
+		})
+	}
+	err := who.Users.Allow(who.ID, &command.LeaseTimeToLive{ID: l.ID, Keys: true}, keys)
+	if who.Users.IsConfined(who.ID.Name) && (err == nil || errors.Is(err, auth.ErrPermissionDenied)) {
+		return err == nil && hasKeys, nil
 	}
 	return err == nil, err
 }

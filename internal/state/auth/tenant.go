@@ -50,6 +50,9 @@ func (s *Snapshot) FindTenant(name string) (*Tenant, error) {
 	return nil, fmt.Errorf("%w: %q", ErrTenantNotFound, name)
 }
 
+// IsConfined reports whether the named user is a tenant without the role root.
+func (s *Snapshot) IsConfined(name string) bool { return s.tenants[name] != nil && !s.IsRoot(name) }
+
 // HasAccess reports whether the user of t may read and write all keys under its prefix.
 func (s *Snapshot) HasAccess(t *Tenant) bool {
 	u := s.users[t.Name]

@@ -111,9 +111,14 @@ func TestListsOfLeases(t *testing.T) {
 		w.must(w.root.UserGrantRole(w.ctx, "plain", "ann")) // the right to read her keys does not show her leases
 		ofPlain := w.grant(plain, 400)
 		w.must(nil, w.put(plain, "/plain/k", 1, clientv3.WithLease(ofPlain)))
+		ofRoot := w.grant(w.root, 450) // without keys
+		ofRootForBob := w.grant(w.root, 460)
+		w.must(nil, w.put(w.root, "/bob/k", 1, clientv3.WithLease(ofRootForBob)))
+		w.must(w.root.UserGrantRole(w.ctx, "plain", "bob"))
 		owners := map[clientv3.LeaseID]string{empty: "ann", withKey: "ann", ofBob: "bob"}
 		for client, want := range map[*clientv3.Client][]clientv3.LeaseID{
-			ann: {empty, withKey}, bob: {ofBob}, plain: {ofPlain}, w.root: {empty, withKey, ofBob, ofPlain},
+			ann: {empty, withKey}, bob: {ofBob, ofRootForBob}, plain: {ofPlain, ofRootForBob},
+			w.root: {empty, withKey, ofBob, ofPlain, ofRoot, ofRootForBob},
 		} {
 			r, err := holdfastpb.NewBrowseClient(client.ActiveConnection()).Leases(w.ctx, &holdfastpb.LeasesRequest{})
 			w.must(r, err)
@@ -123,7 +128,11 @@ func TestListsOfLeases(t *testing.T) {
 					t.Errorf("%s sees %v", client.Username, l)
 				}
 			}
-			if listed := w.leasesOf(client); !slices.Equal(listed, want) || !slices.Equal(browsed, want) {
+			listed := w.leasesOf(client)
+			if client == plain { // as in etcd, it also lists leases without keys
+				listed = slices.Delete(listed, slices.Index(listed, ofRoot), slices.Index(listed, ofRoot)+1)
+			}
+			if !slices.Equal(listed, want) || !slices.Equal(browsed, want) {
 				t.Errorf("%s lists %v and browses %v, want %v", client.Username, listed, browsed, want)
 			}
 		}
