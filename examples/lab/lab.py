@@ -39,6 +39,8 @@ TIMEOUT = 5  # seconds to wait for an answer
 TTL = 2      # seconds that a lease lives without being refreshed
 SOON = 5     # seconds after its end by which a lease must be gone
 
+NO_ANSWER = (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED)
+
 
 def use_prefix(prefix):
     """Moves all keys below prefix. The client makes the keys of locks, so it must know too."""
@@ -423,6 +425,13 @@ def main(directory):
         if isinstance(e, grpc.Call) and e.code() == grpc.StatusCode.PERMISSION_DENIED:
             print(f'The request failed: {e.details()}. If you may use only some keys, '
                   'give their beginning with --prefix.', file=sys.stderr)
+            return 1
+        if isinstance(e, grpc.Call) and 'authentication failed' in e.details():
+            print(f'The login failed: the password of {options.user} is wrong, '
+                  'or there is no such user.', file=sys.stderr)
+            return 1
+        if isinstance(e, grpc.Call) and e.code() not in NO_ANSWER:
+            print(f'The request failed: {e.details()}.', file=sys.stderr)
             return 1
         print(f'The request to the member at {options.endpoint} failed: '
               f'{str(e) or type(e).__name__}. If none runs there, start one with '

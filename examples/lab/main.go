@@ -44,6 +44,14 @@ func run(args []string, stdout, stderr io.Writer) int {
 				"give their beginning with --prefix.\n", err)
 			return 1
 		}
+		if errors.Is(err, rpctypes.ErrAuthFailed) {
+			fmt.Fprintf(stderr, "The login failed: the password of %s is wrong, or there is no such user.\n", o.user)
+			return 1
+		}
+		if _, answered := errors.AsType[rpctypes.EtcdError](err); answered {
+			fmt.Fprintf(stderr, "The request failed: %v.\n", err)
+			return 1
+		}
 		fmt.Fprintf(stderr, "The request to the member at %s failed: %v. If none runs there, start one with \"holdfast\", or name another with --endpoint.\n", o.endpoint, err)
 		return 1
 	}

@@ -36,7 +36,13 @@ func TestLabUsersIntegration(t *testing.T) {
 	enableUsers(t, s, "/")
 	with := []string{"--endpoint", s.address, "--cacert", c.cacert}
 	tellEverywhere(t, append(with, "--user", "student", "--password", "swordfish")...)
-	turnedAway(t, append(with, "--user", "student", "--password", "herring")...)
+	for language, tell := range languages {
+		got := tell(t, append(with, "--user", "student", "--password", "herring")...)
+		const want = "The login failed: the password of student is wrong, or there is no such user.\n"
+		if got.code != 1 || got.stderr != want {
+			t.Errorf("%s, with a wrong password: %+v", language, got)
+		}
+	}
 	turnedAway(t, with...)
 }
 
