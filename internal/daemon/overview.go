@@ -17,6 +17,7 @@ import (
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/cluster/transport"
 	"holdfast/internal/feature/diagnose/doctor"
+	"holdfast/internal/feature/diagnose/logins"
 	"holdfast/internal/feature/diagnose/record"
 	"holdfast/internal/feature/recovery/backupsource"
 	"holdfast/internal/holdfastpb"
@@ -106,6 +107,10 @@ func (m *Member) report(ctx context.Context) ([]byte, error) {
 	d.Voters, d.OutgoingVoters = configuration.GetVoters(), configuration.GetVotersOutgoing()
 	d.Certificates = m.shownCertificates()
 	d.Reasons, d.ServesManual = m.reasons(), m.servesManual()
+	d.Logins = logins.MemberOf(&m.config)
+	if retention, revisions := m.config.Compaction(); revisions == 0 {
+		d.RetentionNanoseconds = int64(retention)
+	}
 	m.reportList(d)
 	m.services.Tenants.Report(d)
 	backups, _ := m.features.Record.Backups()

@@ -27,6 +27,7 @@ type OverviewRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	OnlyListed    bool                   `protobuf:"varint,1,opt,name=only_listed,json=onlyListed,proto3" json:"only_listed,omitempty"`  // the response has only the field listed, and no other member is asked
 	OnlyGrowth    bool                   `protobuf:"varint,30,opt,name=only_growth,json=onlyGrowth,proto3" json:"only_growth,omitempty"` // the response has only live_growth and stored_growth
+	OnlyUsers     bool                   `protobuf:"varint,50,opt,name=only_users,json=onlyUsers,proto3" json:"only_users,omitempty"`    // the response has only users, and no other member is asked; for the role root
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -71,6 +72,13 @@ func (x *OverviewRequest) GetOnlyListed() bool {
 func (x *OverviewRequest) GetOnlyGrowth() bool {
 	if x != nil {
 		return x.OnlyGrowth
+	}
+	return false
+}
+
+func (x *OverviewRequest) GetOnlyUsers() bool {
+	if x != nil {
+		return x.OnlyUsers
 	}
 	return false
 }
@@ -148,6 +156,7 @@ type OverviewResponse struct {
 	Incidents     *EventsResponse `protobuf:"bytes,40,opt,name=incidents,proto3" json:"incidents,omitempty"`
 	LiveGrowth    *KeyGrowth      `protobuf:"bytes,30,opt,name=live_growth,json=liveGrowth,proto3" json:"live_growth,omitempty"`       // with only_growth: by the latest versions, which the quota counts
 	StoredGrowth  *KeyGrowth      `protobuf:"bytes,31,opt,name=stored_growth,json=storedGrowth,proto3" json:"stored_growth,omitempty"` // with only_growth: by all versions, which fill the disk
+	Users         *Users          `protobuf:"bytes,50,opt,name=users,proto3" json:"users,omitempty"`                                   // with only_users; releases up to 0.7.0 leave it out
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -308,6 +317,74 @@ func (x *OverviewResponse) GetStoredGrowth() *KeyGrowth {
 	return nil
 }
 
+func (x *OverviewResponse) GetUsers() *Users {
+	if x != nil {
+		return x.Users
+	}
+	return nil
+}
+
+// Users says how the users of a cluster can log in. The lists are sorted.
+type Users struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	AuthEnabled   bool                   `protobuf:"varint,1,opt,name=auth_enabled,json=authEnabled,proto3" json:"auth_enabled,omitempty"`
+	WithPassword  []string               `protobuf:"bytes,2,rep,name=with_password,json=withPassword,proto3" json:"with_password,omitempty"`
+	Roots         []string               `protobuf:"bytes,3,rep,name=roots,proto3" json:"roots,omitempty"` // those with the role root, and the user root
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Users) Reset() {
+	*x = Users{}
+	mi := &file_internal_holdfastpb_overview_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Users) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Users) ProtoMessage() {}
+
+func (x *Users) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_holdfastpb_overview_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Users.ProtoReflect.Descriptor instead.
+func (*Users) Descriptor() ([]byte, []int) {
+	return file_internal_holdfastpb_overview_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *Users) GetAuthEnabled() bool {
+	if x != nil {
+		return x.AuthEnabled
+	}
+	return false
+}
+
+func (x *Users) GetWithPassword() []string {
+	if x != nil {
+		return x.WithPassword
+	}
+	return nil
+}
+
+func (x *Users) GetRoots() []string {
+	if x != nil {
+		return x.Roots
+	}
+	return nil
+}
+
 // KeyGrowth is the prefix or key that has grown most in the last hour, or since the last compaction.
 type KeyGrowth struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -319,7 +396,7 @@ type KeyGrowth struct {
 
 func (x *KeyGrowth) Reset() {
 	*x = KeyGrowth{}
-	mi := &file_internal_holdfastpb_overview_proto_msgTypes[3]
+	mi := &file_internal_holdfastpb_overview_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -331,7 +408,7 @@ func (x *KeyGrowth) String() string {
 func (*KeyGrowth) ProtoMessage() {}
 
 func (x *KeyGrowth) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_holdfastpb_overview_proto_msgTypes[3]
+	mi := &file_internal_holdfastpb_overview_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -344,7 +421,7 @@ func (x *KeyGrowth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyGrowth.ProtoReflect.Descriptor instead.
 func (*KeyGrowth) Descriptor() ([]byte, []int) {
-	return file_internal_holdfastpb_overview_proto_rawDescGZIP(), []int{3}
+	return file_internal_holdfastpb_overview_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *KeyGrowth) GetName() []byte {
@@ -371,7 +448,7 @@ type OverviewAlarm struct {
 
 func (x *OverviewAlarm) Reset() {
 	*x = OverviewAlarm{}
-	mi := &file_internal_holdfastpb_overview_proto_msgTypes[4]
+	mi := &file_internal_holdfastpb_overview_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -383,7 +460,7 @@ func (x *OverviewAlarm) String() string {
 func (*OverviewAlarm) ProtoMessage() {}
 
 func (x *OverviewAlarm) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_holdfastpb_overview_proto_msgTypes[4]
+	mi := &file_internal_holdfastpb_overview_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -396,7 +473,7 @@ func (x *OverviewAlarm) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OverviewAlarm.ProtoReflect.Descriptor instead.
 func (*OverviewAlarm) Descriptor() ([]byte, []int) {
-	return file_internal_holdfastpb_overview_proto_rawDescGZIP(), []int{4}
+	return file_internal_holdfastpb_overview_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *OverviewAlarm) GetMember() uint64 {
@@ -433,7 +510,7 @@ type MemberReport struct {
 
 func (x *MemberReport) Reset() {
 	*x = MemberReport{}
-	mi := &file_internal_holdfastpb_overview_proto_msgTypes[5]
+	mi := &file_internal_holdfastpb_overview_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -445,7 +522,7 @@ func (x *MemberReport) String() string {
 func (*MemberReport) ProtoMessage() {}
 
 func (x *MemberReport) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_holdfastpb_overview_proto_msgTypes[5]
+	mi := &file_internal_holdfastpb_overview_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -458,7 +535,7 @@ func (x *MemberReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberReport.ProtoReflect.Descriptor instead.
 func (*MemberReport) Descriptor() ([]byte, []int) {
-	return file_internal_holdfastpb_overview_proto_rawDescGZIP(), []int{5}
+	return file_internal_holdfastpb_overview_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *MemberReport) GetMember() *Member {
@@ -554,15 +631,18 @@ type MemberDetails struct {
 	TenantWarnings []*TenantWarning `protobuf:"bytes,51,rep,name=tenant_warnings,json=tenantWarnings,proto3" json:"tenant_warnings,omitempty"` // by tenant; those about watches differ between members
 	// Why parts of the member fail, by the id of the doctor's finding. Only the role root gets them, and not from
 	// GetWithoutQuorum. Releases up to 0.6.0 tell none.
-	Reasons       map[string]string `protobuf:"bytes,60,rep,name=reasons,proto3" json:"reasons,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	ServesManual  bool              `protobuf:"varint,61,opt,name=serves_manual,json=servesManual,proto3" json:"serves_manual,omitempty"` // a browser without a certificate gets the manual at the member's client URLs
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Reasons      map[string]string `protobuf:"bytes,60,rep,name=reasons,proto3" json:"reasons,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	ServesManual bool              `protobuf:"varint,61,opt,name=serves_manual,json=servesManual,proto3" json:"serves_manual,omitempty"` // a browser without a certificate gets the manual at the member's client URLs
+	// Releases up to 0.7.0 tell neither of these.
+	Logins               *MemberLogins `protobuf:"bytes,70,opt,name=logins,proto3" json:"logins,omitempty"`
+	RetentionNanoseconds int64         `protobuf:"varint,71,opt,name=retention_nanoseconds,json=retentionNanoseconds,proto3" json:"retention_nanoseconds,omitempty"` // of the history, if it compacts by time alone; otherwise 0
+	unknownFields        protoimpl.UnknownFields
+	sizeCache            protoimpl.SizeCache
 }
 
 func (x *MemberDetails) Reset() {
 	*x = MemberDetails{}
-	mi := &file_internal_holdfastpb_overview_proto_msgTypes[6]
+	mi := &file_internal_holdfastpb_overview_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -574,7 +654,7 @@ func (x *MemberDetails) String() string {
 func (*MemberDetails) ProtoMessage() {}
 
 func (x *MemberDetails) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_holdfastpb_overview_proto_msgTypes[6]
+	mi := &file_internal_holdfastpb_overview_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -587,7 +667,7 @@ func (x *MemberDetails) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberDetails.ProtoReflect.Descriptor instead.
 func (*MemberDetails) Descriptor() ([]byte, []int) {
-	return file_internal_holdfastpb_overview_proto_rawDescGZIP(), []int{6}
+	return file_internal_holdfastpb_overview_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *MemberDetails) GetLastIndex() uint64 {
@@ -723,6 +803,81 @@ func (x *MemberDetails) GetServesManual() bool {
 	return false
 }
 
+func (x *MemberDetails) GetLogins() *MemberLogins {
+	if x != nil {
+		return x.Logins
+	}
+	return nil
+}
+
+func (x *MemberDetails) GetRetentionNanoseconds() int64 {
+	if x != nil {
+		return x.RetentionNanoseconds
+	}
+	return 0
+}
+
+// MemberLogins says how a member admits clients.
+type MemberLogins struct {
+	state                 protoimpl.MessageState `protogen:"open.v1"`
+	CertificatesRequired  bool                   `protobuf:"varint,1,opt,name=certificates_required,json=certificatesRequired,proto3" json:"certificates_required,omitempty"`      // at a client URL with TLS
+	CertificatesNameUsers bool                   `protobuf:"varint,2,opt,name=certificates_name_users,json=certificatesNameUsers,proto3" json:"certificates_name_users,omitempty"` // at a client URL with TLS
+	OnlySecret            bool                   `protobuf:"varint,3,opt,name=only_secret,json=onlySecret,proto3" json:"only_secret,omitempty"`                                    // it has a secret, and trusts no other CA for clients
+	unknownFields         protoimpl.UnknownFields
+	sizeCache             protoimpl.SizeCache
+}
+
+func (x *MemberLogins) Reset() {
+	*x = MemberLogins{}
+	mi := &file_internal_holdfastpb_overview_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MemberLogins) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MemberLogins) ProtoMessage() {}
+
+func (x *MemberLogins) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_holdfastpb_overview_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MemberLogins.ProtoReflect.Descriptor instead.
+func (*MemberLogins) Descriptor() ([]byte, []int) {
+	return file_internal_holdfastpb_overview_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *MemberLogins) GetCertificatesRequired() bool {
+	if x != nil {
+		return x.CertificatesRequired
+	}
+	return false
+}
+
+func (x *MemberLogins) GetCertificatesNameUsers() bool {
+	if x != nil {
+		return x.CertificatesNameUsers
+	}
+	return false
+}
+
+func (x *MemberLogins) GetOnlySecret() bool {
+	if x != nil {
+		return x.OnlySecret
+	}
+	return false
+}
+
 // MemberHistory tells the history of a member apart from others with the same cluster id.
 type MemberHistory struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -737,7 +892,7 @@ type MemberHistory struct {
 
 func (x *MemberHistory) Reset() {
 	*x = MemberHistory{}
-	mi := &file_internal_holdfastpb_overview_proto_msgTypes[7]
+	mi := &file_internal_holdfastpb_overview_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -749,7 +904,7 @@ func (x *MemberHistory) String() string {
 func (*MemberHistory) ProtoMessage() {}
 
 func (x *MemberHistory) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_holdfastpb_overview_proto_msgTypes[7]
+	mi := &file_internal_holdfastpb_overview_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -762,7 +917,7 @@ func (x *MemberHistory) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberHistory.ProtoReflect.Descriptor instead.
 func (*MemberHistory) Descriptor() ([]byte, []int) {
-	return file_internal_holdfastpb_overview_proto_rawDescGZIP(), []int{7}
+	return file_internal_holdfastpb_overview_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *MemberHistory) GetIncarnation() uint64 {
@@ -811,7 +966,7 @@ type MemberCertificate struct {
 
 func (x *MemberCertificate) Reset() {
 	*x = MemberCertificate{}
-	mi := &file_internal_holdfastpb_overview_proto_msgTypes[8]
+	mi := &file_internal_holdfastpb_overview_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -823,7 +978,7 @@ func (x *MemberCertificate) String() string {
 func (*MemberCertificate) ProtoMessage() {}
 
 func (x *MemberCertificate) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_holdfastpb_overview_proto_msgTypes[8]
+	mi := &file_internal_holdfastpb_overview_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -836,7 +991,7 @@ func (x *MemberCertificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberCertificate.ProtoReflect.Descriptor instead.
 func (*MemberCertificate) Descriptor() ([]byte, []int) {
-	return file_internal_holdfastpb_overview_proto_rawDescGZIP(), []int{8}
+	return file_internal_holdfastpb_overview_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *MemberCertificate) GetPeer() bool {
@@ -880,7 +1035,7 @@ type MemberKeys struct {
 
 func (x *MemberKeys) Reset() {
 	*x = MemberKeys{}
-	mi := &file_internal_holdfastpb_overview_proto_msgTypes[9]
+	mi := &file_internal_holdfastpb_overview_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -892,7 +1047,7 @@ func (x *MemberKeys) String() string {
 func (*MemberKeys) ProtoMessage() {}
 
 func (x *MemberKeys) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_holdfastpb_overview_proto_msgTypes[9]
+	mi := &file_internal_holdfastpb_overview_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -905,7 +1060,7 @@ func (x *MemberKeys) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberKeys.ProtoReflect.Descriptor instead.
 func (*MemberKeys) Descriptor() ([]byte, []int) {
-	return file_internal_holdfastpb_overview_proto_rawDescGZIP(), []int{9}
+	return file_internal_holdfastpb_overview_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *MemberKeys) GetGiven() bool {
@@ -993,7 +1148,7 @@ type ArchiveKeysRequest struct {
 
 func (x *ArchiveKeysRequest) Reset() {
 	*x = ArchiveKeysRequest{}
-	mi := &file_internal_holdfastpb_overview_proto_msgTypes[10]
+	mi := &file_internal_holdfastpb_overview_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1005,7 +1160,7 @@ func (x *ArchiveKeysRequest) String() string {
 func (*ArchiveKeysRequest) ProtoMessage() {}
 
 func (x *ArchiveKeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_holdfastpb_overview_proto_msgTypes[10]
+	mi := &file_internal_holdfastpb_overview_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1018,7 +1173,7 @@ func (x *ArchiveKeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ArchiveKeysRequest.ProtoReflect.Descriptor instead.
 func (*ArchiveKeysRequest) Descriptor() ([]byte, []int) {
-	return file_internal_holdfastpb_overview_proto_rawDescGZIP(), []int{10}
+	return file_internal_holdfastpb_overview_proto_rawDescGZIP(), []int{12}
 }
 
 type ArchiveKeysResponse struct {
@@ -1030,7 +1185,7 @@ type ArchiveKeysResponse struct {
 
 func (x *ArchiveKeysResponse) Reset() {
 	*x = ArchiveKeysResponse{}
-	mi := &file_internal_holdfastpb_overview_proto_msgTypes[11]
+	mi := &file_internal_holdfastpb_overview_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1042,7 +1197,7 @@ func (x *ArchiveKeysResponse) String() string {
 func (*ArchiveKeysResponse) ProtoMessage() {}
 
 func (x *ArchiveKeysResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_holdfastpb_overview_proto_msgTypes[11]
+	mi := &file_internal_holdfastpb_overview_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1055,7 +1210,7 @@ func (x *ArchiveKeysResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ArchiveKeysResponse.ProtoReflect.Descriptor instead.
 func (*ArchiveKeysResponse) Descriptor() ([]byte, []int) {
-	return file_internal_holdfastpb_overview_proto_rawDescGZIP(), []int{11}
+	return file_internal_holdfastpb_overview_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ArchiveKeysResponse) GetLines() []*LineKeys {
@@ -1078,7 +1233,7 @@ type LineKeys struct {
 
 func (x *LineKeys) Reset() {
 	*x = LineKeys{}
-	mi := &file_internal_holdfastpb_overview_proto_msgTypes[12]
+	mi := &file_internal_holdfastpb_overview_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1090,7 +1245,7 @@ func (x *LineKeys) String() string {
 func (*LineKeys) ProtoMessage() {}
 
 func (x *LineKeys) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_holdfastpb_overview_proto_msgTypes[12]
+	mi := &file_internal_holdfastpb_overview_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1103,7 +1258,7 @@ func (x *LineKeys) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LineKeys.ProtoReflect.Descriptor instead.
 func (*LineKeys) Descriptor() ([]byte, []int) {
-	return file_internal_holdfastpb_overview_proto_rawDescGZIP(), []int{12}
+	return file_internal_holdfastpb_overview_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *LineKeys) GetFolder() string {
@@ -1145,15 +1300,17 @@ var File_internal_holdfastpb_overview_proto protoreflect.FileDescriptor
 
 const file_internal_holdfastpb_overview_proto_rawDesc = "" +
 	"\n" +
-	"\"internal/holdfastpb/overview.proto\x12\vholdfast.v1\x1a internal/holdfastpb/browse.proto\x1a!internal/holdfastpb/cluster.proto\x1a!internal/holdfastpb/tenants.proto\"S\n" +
+	"\"internal/holdfastpb/overview.proto\x12\vholdfast.v1\x1a internal/holdfastpb/browse.proto\x1a!internal/holdfastpb/cluster.proto\x1a!internal/holdfastpb/tenants.proto\"r\n" +
 	"\x0fOverviewRequest\x12\x1f\n" +
 	"\vonly_listed\x18\x01 \x01(\bR\n" +
 	"onlyListed\x12\x1f\n" +
 	"\vonly_growth\x18\x1e \x01(\bR\n" +
-	"onlyGrowth\"I\n" +
+	"onlyGrowth\x12\x1d\n" +
+	"\n" +
+	"only_users\x182 \x01(\bR\tonlyUsers\"I\n" +
 	"\x17OverviewPasswordRequest\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12\x1a\n" +
-	"\bpassword\x18\x02 \x01(\tR\bpassword\"\x89\x06\n" +
+	"\bpassword\x18\x02 \x01(\tR\bpassword\"\xb3\x06\n" +
 	"\x10OverviewResponse\x123\n" +
 	"\x06header\x18\x01 \x01(\v2\x1b.holdfast.v1.ResponseHeaderR\x06header\x123\n" +
 	"\amembers\x18\x02 \x03(\v2\x19.holdfast.v1.MemberReportR\amembers\x122\n" +
@@ -1175,7 +1332,12 @@ const file_internal_holdfastpb_overview_proto_rawDesc = "" +
 	"\tincidents\x18( \x01(\v2\x1b.holdfast.v1.EventsResponseR\tincidents\x127\n" +
 	"\vlive_growth\x18\x1e \x01(\v2\x16.holdfast.v1.KeyGrowthR\n" +
 	"liveGrowth\x12;\n" +
-	"\rstored_growth\x18\x1f \x01(\v2\x16.holdfast.v1.KeyGrowthR\fstoredGrowth\"5\n" +
+	"\rstored_growth\x18\x1f \x01(\v2\x16.holdfast.v1.KeyGrowthR\fstoredGrowth\x12(\n" +
+	"\x05users\x182 \x01(\v2\x12.holdfast.v1.UsersR\x05users\"e\n" +
+	"\x05Users\x12!\n" +
+	"\fauth_enabled\x18\x01 \x01(\bR\vauthEnabled\x12#\n" +
+	"\rwith_password\x18\x02 \x03(\tR\fwithPassword\x12\x14\n" +
+	"\x05roots\x18\x03 \x03(\tR\x05roots\"5\n" +
 	"\tKeyGrowth\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\fR\x04name\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x03R\x05bytes\";\n" +
@@ -1193,7 +1355,7 @@ const file_internal_holdfastpb_overview_proto_rawDesc = "" +
 	"\ametrics\x18\x06 \x01(\tR\ametrics\x12\x18\n" +
 	"\aunready\x18\a \x03(\tR\aunready\x12\x18\n" +
 	"\arelease\x18\b \x01(\tR\arelease\x124\n" +
-	"\adetails\x18\t \x01(\v2\x1a.holdfast.v1.MemberDetailsR\adetails\"\xd2\x06\n" +
+	"\adetails\x18\t \x01(\v2\x1a.holdfast.v1.MemberDetailsR\adetails\"\xba\a\n" +
 	"\rMemberDetails\x12\x1d\n" +
 	"\n" +
 	"last_index\x18\x01 \x01(\x04R\tlastIndex\x12\x1b\n" +
@@ -1218,10 +1380,17 @@ const file_internal_holdfastpb_overview_proto_rawDesc = "" +
 	"\atenants\x182 \x01(\x03R\atenants\x12C\n" +
 	"\x0ftenant_warnings\x183 \x03(\v2\x1a.holdfast.v1.TenantWarningR\x0etenantWarnings\x12A\n" +
 	"\areasons\x18< \x03(\v2'.holdfast.v1.MemberDetails.ReasonsEntryR\areasons\x12#\n" +
-	"\rserves_manual\x18= \x01(\bR\fservesManual\x1a:\n" +
+	"\rserves_manual\x18= \x01(\bR\fservesManual\x121\n" +
+	"\x06logins\x18F \x01(\v2\x19.holdfast.v1.MemberLoginsR\x06logins\x123\n" +
+	"\x15retention_nanoseconds\x18G \x01(\x03R\x14retentionNanoseconds\x1a:\n" +
 	"\fReasonsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xf3\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x9c\x01\n" +
+	"\fMemberLogins\x123\n" +
+	"\x15certificates_required\x18\x01 \x01(\bR\x14certificatesRequired\x126\n" +
+	"\x17certificates_name_users\x18\x02 \x01(\bR\x15certificatesNameUsers\x12\x1f\n" +
+	"\vonly_secret\x18\x03 \x01(\bR\n" +
+	"onlySecret\"\xf3\x01\n" +
 	"\rMemberHistory\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\x125\n" +
 	"\x03met\x18\x02 \x03(\v2#.holdfast.v1.MemberHistory.MetEntryR\x03met\x12\x1e\n" +
@@ -1280,55 +1449,59 @@ func file_internal_holdfastpb_overview_proto_rawDescGZIP() []byte {
 	return file_internal_holdfastpb_overview_proto_rawDescData
 }
 
-var file_internal_holdfastpb_overview_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
+var file_internal_holdfastpb_overview_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
 var file_internal_holdfastpb_overview_proto_goTypes = []any{
 	(*OverviewRequest)(nil),         // 0: holdfast.v1.OverviewRequest
 	(*OverviewPasswordRequest)(nil), // 1: holdfast.v1.OverviewPasswordRequest
 	(*OverviewResponse)(nil),        // 2: holdfast.v1.OverviewResponse
-	(*KeyGrowth)(nil),               // 3: holdfast.v1.KeyGrowth
-	(*OverviewAlarm)(nil),           // 4: holdfast.v1.OverviewAlarm
-	(*MemberReport)(nil),            // 5: holdfast.v1.MemberReport
-	(*MemberDetails)(nil),           // 6: holdfast.v1.MemberDetails
-	(*MemberHistory)(nil),           // 7: holdfast.v1.MemberHistory
-	(*MemberCertificate)(nil),       // 8: holdfast.v1.MemberCertificate
-	(*MemberKeys)(nil),              // 9: holdfast.v1.MemberKeys
-	(*ArchiveKeysRequest)(nil),      // 10: holdfast.v1.ArchiveKeysRequest
-	(*ArchiveKeysResponse)(nil),     // 11: holdfast.v1.ArchiveKeysResponse
-	(*LineKeys)(nil),                // 12: holdfast.v1.LineKeys
-	nil,                             // 13: holdfast.v1.MemberDetails.ReasonsEntry
-	nil,                             // 14: holdfast.v1.MemberHistory.MetEntry
-	(*ResponseHeader)(nil),          // 15: holdfast.v1.ResponseHeader
-	(*EventsResponse)(nil),          // 16: holdfast.v1.EventsResponse
-	(*Member)(nil),                  // 17: holdfast.v1.Member
-	(*TenantWarning)(nil),           // 18: holdfast.v1.TenantWarning
+	(*Users)(nil),                   // 3: holdfast.v1.Users
+	(*KeyGrowth)(nil),               // 4: holdfast.v1.KeyGrowth
+	(*OverviewAlarm)(nil),           // 5: holdfast.v1.OverviewAlarm
+	(*MemberReport)(nil),            // 6: holdfast.v1.MemberReport
+	(*MemberDetails)(nil),           // 7: holdfast.v1.MemberDetails
+	(*MemberLogins)(nil),            // 8: holdfast.v1.MemberLogins
+	(*MemberHistory)(nil),           // 9: holdfast.v1.MemberHistory
+	(*MemberCertificate)(nil),       // 10: holdfast.v1.MemberCertificate
+	(*MemberKeys)(nil),              // 11: holdfast.v1.MemberKeys
+	(*ArchiveKeysRequest)(nil),      // 12: holdfast.v1.ArchiveKeysRequest
+	(*ArchiveKeysResponse)(nil),     // 13: holdfast.v1.ArchiveKeysResponse
+	(*LineKeys)(nil),                // 14: holdfast.v1.LineKeys
+	nil,                             // 15: holdfast.v1.MemberDetails.ReasonsEntry
+	nil,                             // 16: holdfast.v1.MemberHistory.MetEntry
+	(*ResponseHeader)(nil),          // 17: holdfast.v1.ResponseHeader
+	(*EventsResponse)(nil),          // 18: holdfast.v1.EventsResponse
+	(*Member)(nil),                  // 19: holdfast.v1.Member
+	(*TenantWarning)(nil),           // 20: holdfast.v1.TenantWarning
 }
 var file_internal_holdfastpb_overview_proto_depIdxs = []int32{
-	15, // 0: holdfast.v1.OverviewResponse.header:type_name -> holdfast.v1.ResponseHeader
-	5,  // 1: holdfast.v1.OverviewResponse.members:type_name -> holdfast.v1.MemberReport
-	4,  // 2: holdfast.v1.OverviewResponse.alarms:type_name -> holdfast.v1.OverviewAlarm
-	16, // 3: holdfast.v1.OverviewResponse.incidents:type_name -> holdfast.v1.EventsResponse
-	3,  // 4: holdfast.v1.OverviewResponse.live_growth:type_name -> holdfast.v1.KeyGrowth
-	3,  // 5: holdfast.v1.OverviewResponse.stored_growth:type_name -> holdfast.v1.KeyGrowth
-	17, // 6: holdfast.v1.MemberReport.member:type_name -> holdfast.v1.Member
-	6,  // 7: holdfast.v1.MemberReport.details:type_name -> holdfast.v1.MemberDetails
-	8,  // 8: holdfast.v1.MemberDetails.certificates:type_name -> holdfast.v1.MemberCertificate
-	9,  // 9: holdfast.v1.MemberDetails.keys:type_name -> holdfast.v1.MemberKeys
-	7,  // 10: holdfast.v1.MemberDetails.history:type_name -> holdfast.v1.MemberHistory
-	18, // 11: holdfast.v1.MemberDetails.tenant_warnings:type_name -> holdfast.v1.TenantWarning
-	13, // 12: holdfast.v1.MemberDetails.reasons:type_name -> holdfast.v1.MemberDetails.ReasonsEntry
-	14, // 13: holdfast.v1.MemberHistory.met:type_name -> holdfast.v1.MemberHistory.MetEntry
-	12, // 14: holdfast.v1.ArchiveKeysResponse.lines:type_name -> holdfast.v1.LineKeys
-	0,  // 15: holdfast.v1.Overview.Get:input_type -> holdfast.v1.OverviewRequest
-	1,  // 16: holdfast.v1.Overview.GetWithoutQuorum:input_type -> holdfast.v1.OverviewPasswordRequest
-	10, // 17: holdfast.v1.Overview.ArchiveKeys:input_type -> holdfast.v1.ArchiveKeysRequest
-	2,  // 18: holdfast.v1.Overview.Get:output_type -> holdfast.v1.OverviewResponse
-	2,  // 19: holdfast.v1.Overview.GetWithoutQuorum:output_type -> holdfast.v1.OverviewResponse
-	11, // 20: holdfast.v1.Overview.ArchiveKeys:output_type -> holdfast.v1.ArchiveKeysResponse
-	18, // [18:21] is the sub-list for method output_type
-	15, // [15:18] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	17, // 0: holdfast.v1.OverviewResponse.header:type_name -> holdfast.v1.ResponseHeader
+	6,  // 1: holdfast.v1.OverviewResponse.members:type_name -> holdfast.v1.MemberReport
+	5,  // 2: holdfast.v1.OverviewResponse.alarms:type_name -> holdfast.v1.OverviewAlarm
+	18, // 3: holdfast.v1.OverviewResponse.incidents:type_name -> holdfast.v1.EventsResponse
+	4,  // 4: holdfast.v1.OverviewResponse.live_growth:type_name -> holdfast.v1.KeyGrowth
+	4,  // 5: holdfast.v1.OverviewResponse.stored_growth:type_name -> holdfast.v1.KeyGrowth
+	3,  // 6: holdfast.v1.OverviewResponse.users:type_name -> holdfast.v1.Users
+	19, // 7: holdfast.v1.MemberReport.member:type_name -> holdfast.v1.Member
+	7,  // 8: holdfast.v1.MemberReport.details:type_name -> holdfast.v1.MemberDetails
+	10, // 9: holdfast.v1.MemberDetails.certificates:type_name -> holdfast.v1.MemberCertificate
+	11, // 10: holdfast.v1.MemberDetails.keys:type_name -> holdfast.v1.MemberKeys
+	9,  // 11: holdfast.v1.MemberDetails.history:type_name -> holdfast.v1.MemberHistory
+	20, // 12: holdfast.v1.MemberDetails.tenant_warnings:type_name -> holdfast.v1.TenantWarning
+	15, // 13: holdfast.v1.MemberDetails.reasons:type_name -> holdfast.v1.MemberDetails.ReasonsEntry
+	8,  // 14: holdfast.v1.MemberDetails.logins:type_name -> holdfast.v1.MemberLogins
+	16, // 15: holdfast.v1.MemberHistory.met:type_name -> holdfast.v1.MemberHistory.MetEntry
+	14, // 16: holdfast.v1.ArchiveKeysResponse.lines:type_name -> holdfast.v1.LineKeys
+	0,  // 17: holdfast.v1.Overview.Get:input_type -> holdfast.v1.OverviewRequest
+	1,  // 18: holdfast.v1.Overview.GetWithoutQuorum:input_type -> holdfast.v1.OverviewPasswordRequest
+	12, // 19: holdfast.v1.Overview.ArchiveKeys:input_type -> holdfast.v1.ArchiveKeysRequest
+	2,  // 20: holdfast.v1.Overview.Get:output_type -> holdfast.v1.OverviewResponse
+	2,  // 21: holdfast.v1.Overview.GetWithoutQuorum:output_type -> holdfast.v1.OverviewResponse
+	13, // 22: holdfast.v1.Overview.ArchiveKeys:output_type -> holdfast.v1.ArchiveKeysResponse
+	20, // [20:23] is the sub-list for method output_type
+	17, // [17:20] is the sub-list for method input_type
+	17, // [17:17] is the sub-list for extension type_name
+	17, // [17:17] is the sub-list for extension extendee
+	0,  // [0:17] is the sub-list for field type_name
 }
 
 func init() { file_internal_holdfastpb_overview_proto_init() }
@@ -1345,7 +1518,7 @@ func file_internal_holdfastpb_overview_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_internal_holdfastpb_overview_proto_rawDesc), len(file_internal_holdfastpb_overview_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   15,
+			NumMessages:   17,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -143,16 +143,17 @@ func (x *TenantLimits) GetWatches() int64 {
 }
 
 type Tenant struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Prefix        []byte                 `protobuf:"bytes,2,opt,name=prefix,proto3" json:"prefix,omitempty"`
-	Limits        *TenantLimits          `protobuf:"bytes,3,opt,name=limits,proto3" json:"limits,omitempty"`
-	NoPassword    bool                   `protobuf:"varint,4,opt,name=no_password,json=noPassword,proto3" json:"no_password,omitempty"` // its user logs in only with a certificate
-	NoAccess      bool                   `protobuf:"varint,5,opt,name=no_access,json=noAccess,proto3" json:"no_access,omitempty"`       // its user may not read and write the whole prefix any more; Add restores that
-	Usage         *TenantUsage           `protobuf:"bytes,6,opt,name=usage,proto3" json:"usage,omitempty"`                              // only in List
-	Warnings      []*TenantWarning       `protobuf:"bytes,7,rep,name=warnings,proto3" json:"warnings,omitempty"`                        // only in List
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state              protoimpl.MessageState `protogen:"open.v1"`
+	Name               string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Prefix             []byte                 `protobuf:"bytes,2,opt,name=prefix,proto3" json:"prefix,omitempty"`
+	Limits             *TenantLimits          `protobuf:"bytes,3,opt,name=limits,proto3" json:"limits,omitempty"`
+	NoPassword         bool                   `protobuf:"varint,4,opt,name=no_password,json=noPassword,proto3" json:"no_password,omitempty"`                           // its user logs in only with a certificate
+	NoAccess           bool                   `protobuf:"varint,5,opt,name=no_access,json=noAccess,proto3" json:"no_access,omitempty"`                                 // its user may not read and write the whole prefix any more; Add restores that
+	Usage              *TenantUsage           `protobuf:"bytes,6,opt,name=usage,proto3" json:"usage,omitempty"`                                                        // only in List
+	Warnings           []*TenantWarning       `protobuf:"bytes,7,rep,name=warnings,proto3" json:"warnings,omitempty"`                                                  // only in List
+	WritesBeyondPrefix bool                   `protobuf:"varint,8,opt,name=writes_beyond_prefix,json=writesBeyondPrefix,proto3" json:"writes_beyond_prefix,omitempty"` // its user may also write other keys, for which its limits do not hold
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *Tenant) Reset() {
@@ -232,6 +233,13 @@ func (x *Tenant) GetWarnings() []*TenantWarning {
 		return x.Warnings
 	}
 	return nil
+}
+
+func (x *Tenant) GetWritesBeyondPrefix() bool {
+	if x != nil {
+		return x.WritesBeyondPrefix
+	}
+	return false
 }
 
 type TenantUsage struct {
@@ -326,7 +334,8 @@ func (x *TenantUsage) GetWatches() int64 {
 	return 0
 }
 
-// TenantWarning says that a tenant is near or at one of its limits. Near means four fifths or more.
+// TenantWarning says that a tenant is near or at one of its limits. Near means four fifths or more. For
+// that, the watches of all members count together.
 type TenantWarning struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Tenant        string                 `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
@@ -881,7 +890,7 @@ const file_internal_holdfastpb_tenants_proto_rawDesc = "" +
 	"\x05_rateB\t\n" +
 	"\a_leasesB\n" +
 	"\n" +
-	"\b_watches\"\x8d\x02\n" +
+	"\b_watches\"\xbf\x02\n" +
 	"\x06Tenant\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06prefix\x18\x02 \x01(\fR\x06prefix\x121\n" +
@@ -890,7 +899,8 @@ const file_internal_holdfastpb_tenants_proto_rawDesc = "" +
 	"noPassword\x12\x1b\n" +
 	"\tno_access\x18\x05 \x01(\bR\bnoAccess\x12.\n" +
 	"\x05usage\x18\x06 \x01(\v2\x18.holdfast.v1.TenantUsageR\x05usage\x126\n" +
-	"\bwarnings\x18\a \x03(\v2\x1a.holdfast.v1.TenantWarningR\bwarnings\"\xb8\x01\n" +
+	"\bwarnings\x18\a \x03(\v2\x1a.holdfast.v1.TenantWarningR\bwarnings\x120\n" +
+	"\x14writes_beyond_prefix\x18\b \x01(\bR\x12writesBeyondPrefix\"\xb8\x01\n" +
 	"\vTenantUsage\x12\x12\n" +
 	"\x04size\x18\x01 \x01(\x03R\x04size\x12\x1a\n" +
 	"\bcounting\x18\x02 \x01(\bR\bcounting\x12\x12\n" +

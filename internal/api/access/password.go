@@ -59,7 +59,7 @@ func (p *passwords) hash(ctx context.Context, password string) ([]byte, error) {
 // It takes the same time whether or not the user exists. An empty password is always wrong.
 func (p *passwords) verify(ctx context.Context, name string, u *auth.User, password string) error {
 	hash, possible := p.dummyHash(), false
-	if u != nil && !u.NoPassword && len(u.Hash) > 0 {
+	if u != nil && u.HasPassword() {
 		hash, possible = u.Hash, password != ""
 	}
 	a := accountOf(ctx, name)

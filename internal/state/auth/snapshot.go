@@ -83,6 +83,9 @@ func (s *Snapshot) Users() []string { return slices.Sorted(maps.Keys(s.users)) }
 // Roles returns the names of all roles, in order.
 func (s *Snapshot) Roles() []string { return slices.Sorted(maps.Keys(s.roles)) }
 
+// HasPassword reports whether u can log in with a password.
+func (u *User) HasPassword() bool { return !u.NoPassword && len(u.Hash) > 0 }
+
 // HasRole reports whether u has the role.
 func (u *User) HasRole(role string) bool {
 	_, found := slices.BinarySearch(u.Roles, role)

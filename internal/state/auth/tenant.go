@@ -59,6 +59,15 @@ func (s *Snapshot) HasAccess(t *Tenant) bool {
 	return u != nil && (u.root || u.mayReadAndWrite(t.Keys()))
 }
 
+// WritesBeyondPrefix reports whether the user of t may write a key that is not under its prefix.
+func (s *Snapshot) WritesBeyondPrefix(t *Tenant) bool {
+	prefix := command.Spans{}.Add(t.Keys())
+	beyond := func(p command.Permission) bool { return p.Type != command.Read && !prefix.Cover(p.Interval) }
+	return s.IsRoot(t.Name) || slices.ContainsFunc(s.users[t.Name].Roles, func(name string) bool {
+		return s.roles[name] != nil && slices.ContainsFunc(s.roles[name].Permissions, beyond)
+	})
+}
+
 func (u *User) mayReadAndWrite(keys command.Interval) bool {
 	return u.read.Cover(keys) && u.write.Cover(keys)
 }
@@ -111,12 +120,11 @@ func (s *Store) AddTenant(c *command.TenantChange) (Addition, error) {
 func (s *Snapshot) planTenant(c *command.TenantChange) (*Tenant, Addition, error) {
 	if !s.enabled {
 		return nil, 0, fmt.Errorf("%w: authentication is off, so the cluster cannot tell its users apart; "+
-			"add the user root and run \"holdfast auth enable\" first", ErrTenantRefused)
+			"operations/tenants.md in the manual has the steps, with \"holdfast auth enable\"", ErrTenantRefused)
 	}
 	if t := s.tenants[c.Name]; t != nil {
 		if len(c.Prefix) > 0 && !bytes.Equal(c.Prefix, t.Prefix) {
-			return nil, 0, fmt.Errorf("%w: %q has the prefix %q; to change that, remove the tenant and add it again",
-				ErrTenantExists, t.Name, t.Prefix)
+			return nil, 0, fmt.Errorf("%w: %q has the prefix %q", ErrTenantExists, t.Name, t.Prefix)
 		}
 		return t, TenantExisted, s.checkRole(t)
 	}
@@ -162,7 +170,7 @@ func (s *Snapshot) checkRole(t *Tenant) error {
 	}
 	if other := s.otherUserOfRole(t.Name); other != "" && !s.roleCovers(t) {
 		return fmt.Errorf("%w: the user %q has the role %q, and would get access to the prefix; "+
-			"revoke that role, or choose another name", ErrTenantRefused, other, t.Name)
+			"choose another name", ErrTenantRefused, other, t.Name)
 	}
 	if u := s.users[t.Name]; u != nil && u.HasRole(t.Name) {
 		return nil
@@ -170,7 +178,7 @@ func (s *Snapshot) checkRole(t *Tenant) error {
 	prefix := command.Spans{}.Add(t.Keys())
 	if slices.ContainsFunc(role.Permissions, func(p command.Permission) bool { return !prefix.Cover(p.Interval) }) {
 		return fmt.Errorf("%w: the role %q exists, and permits keys outside the prefix; "+
-			"delete that role, or choose another name", ErrTenantRefused, t.Name)
+			"choose another name", ErrTenantRefused, t.Name)
 	}
 	return nil
 }

@@ -16,6 +16,7 @@ import (
 	"holdfast/internal/api/own/browseapi"
 	"holdfast/internal/api/rpcerror"
 	"holdfast/internal/api/server"
+	"holdfast/internal/feature/diagnose/logins"
 	"holdfast/internal/feature/diagnose/record"
 	"holdfast/internal/holdfastpb"
 )
@@ -59,8 +60,21 @@ func (o *Service) Get(ctx context.Context, r *holdfastpb.OverviewRequest) (*hold
 	if r.OnlyGrowth {
 		return o.browse.Growth(ctx)
 	}
+	if r.OnlyUsers {
+		return o.users(ctx)
+	}
 	_, notRoot := o.host.Access.IdentifyFor(ctx, access.Admin)
 	return o.overview(ctx, notRoot == nil)
+}
+
+// users serves OverviewRequest.only_users.
+func (o *Service) users(ctx context.Context) (*holdfastpb.OverviewResponse, error) {
+	o.host.Access.CatchUp(ctx) // another member may have just added a user
+	who, err := o.host.Access.IdentifyFor(ctx, access.Admin)
+	if err != nil {
+		return nil, rpcerror.Status(err)
+	}
+	return &holdfastpb.OverviewResponse{Users: logins.UsersOf(who.Users).Users}, nil
 }
 
 // overview returns the overview. The members are asked for their incidents at the same time as for their reports, so

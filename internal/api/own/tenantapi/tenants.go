@@ -192,6 +192,7 @@ func limitsOf(given *holdfastpb.TenantLimits) (limits command.TenantLimits, err 
 func describe(users *auth.Snapshot, t *auth.Tenant) *holdfastpb.Tenant {
 	return &holdfastpb.Tenant{
 		Name: t.Name, Prefix: t.Prefix, NoPassword: users.User(t.Name).NoPassword, NoAccess: !users.HasAccess(t),
+		WritesBeyondPrefix: users.WritesBeyondPrefix(t),
 		Limits: &holdfastpb.TenantLimits{
 			Size: proto.Int64(t.Limits.Size), Rate: proto.Int64(t.Limits.Rate),
 			Leases: proto.Int64(t.Limits.Leases), Watches: proto.Int64(t.Limits.Watches),

@@ -46,6 +46,8 @@ type Shape struct {
 	Quorum    Fact // the cluster has a leader that confirms reads
 	PeerList  Fact // the members run with --peers
 	Installed Fact // this machine has a member, which may be stopped
+
+	OnlySecret Fact // each member has a secret, and trusts no other CA for clients
 }
 
 // A need is a part of a precondition.

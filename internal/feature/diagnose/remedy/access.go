@@ -1,0 +1,49 @@
+package remedy
+
+// The remedies for logins and tenants.
+var (
+	// With --trusted-ca-file, the flag would admit no password, and certificates would no longer name users.
+	AdmitPasswords = &Remedy{
+		Name: "admit-passwords",
+		needs: []need{{"the members have --secret-file and no --trusted-ca-file",
+			func(s Shape) Fact { return s.OnlySecret }}},
+		goal:  "admit clients without a certificate",
+		cost:  "Anybody who reaches the port can then try passwords, and may do everything while authentication is off.",
+		steps: "Restart one member at a time with --client-cert-auth=false.",
+	}
+	SwitchSecret = &Remedy{
+		Name:  "switch-secret",
+		needs: []need{{clause: "every client has the new CA"}},
+		goal:  "switch to the new secret",
+		cost:  "A client with only the old CA can then no longer connect.",
+		steps: `Run "holdfast secret switch".`,
+	}
+	StartWithNewSecret = &Remedy{
+		Name:  "start-with-new-secret",
+		needs: []need{{clause: "the copy is not for the cluster's clients"}},
+		goal:  "start it with a new secret",
+		cost:  "Their certificates and credentials files do not work with that one.",
+		steps: `Run "{new}", and start it with "{serve}". Commands with {flag} then act as root.`,
+	}
+	ResetPassword = &Remedy{
+		Name:  "reset-password",
+		needs: []need{{clause: "no client needs its present password"}},
+		goal:  "give the user a new one",
+		cost:  "That ends its logins and watches.",
+		steps: `Delete {file}, and run "{command}".`,
+	}
+	AddTenantAgain = &Remedy{
+		Name:  "add-tenant-again",
+		needs: []need{{clause: "its clients may stop"}},
+		goal:  "remove the tenant and add it again",
+		cost: "Its user loses its password, its other roles and its leases, and the keys of those leases are deleted. " +
+			"Its limits are forgotten. Its other keys stay where they are.",
+		steps: `Run "{remove}", delete its files in the directory of --out, and repeat this command.`,
+	}
+	LiftLimit = &Remedy{
+		Name:  "lift-limit",
+		goal:  "lift that limit meanwhile",
+		cost:  "It then does not protect the other tenants from this one.",
+		steps: `As root, run "{lift}", and afterwards "{restore}".`,
+	}
+)
