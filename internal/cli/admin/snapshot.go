@@ -282,7 +282,7 @@ func runRestore(cmd *cobra.Command, o restore.Options, do func(*terminal.Progres
 	warnOfRunningClusters(cmd, o, r)
 	warnOfOwner(cmd, o.DataDir)
 	warnOfOwner(cmd, o.WALDir)
-	if err := printStartCommand(cmd, o); err != nil || cmd.Parent().Name() == "snapshot" {
+	if err := printStartCommand(cmd, o, r); err != nil || cmd.Parent().Name() == "snapshot" {
 		return err // etcd's "snapshot restore" has no JSON
 	}
 	return output.ResultIfJSON(cmd, output.Object{"dataDir": o.DataDir, "name": o.Name, "token": o.Token,

@@ -18,6 +18,7 @@ import (
 	"holdfast/internal/lib/abandon"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/namedfs"
+	"holdfast/internal/state/auth"
 	"holdfast/internal/state/machine"
 	"holdfast/internal/state/member"
 	"holdfast/internal/storage/datadir"
@@ -162,6 +163,11 @@ func (b *storeBuilder) build(create, complete func() error, options store.Option
 	if err := complete(); err != nil {
 		return err
 	}
+	users, err := auth.Open(b.db)
+	if err != nil {
+		return err
+	}
+	b.Access = users.Snapshot()
 	if *applied, err = b.db.Applied(); err != nil {
 		return err
 	}

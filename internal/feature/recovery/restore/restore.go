@@ -86,6 +86,7 @@ type Result struct {
 	HasPeers bool     // the source is the data directory of an etcd member whose cluster has others
 	V2Keys   []string // that etcd has and the member has not
 	Orphans  []Orphan
+	Access   *auth.Snapshot // its users and roles
 }
 
 // Orphan is a lease that was restored with OrphanTTL, because its own TTL is unknown.
