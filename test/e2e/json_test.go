@@ -124,6 +124,8 @@ func (s *jsonSession) askCluster(url, peer string) {
 	s.ask("tenant add ben", `"outcome":"created"`)
 	s.ask("tenant set ben --leases=7", `"leases":7`)
 	s.ask("tenant list", `"name":"ben"`)
+	s.await("tenant add cat --out=logins")
+	s.ask("tenant renew logins", `"renewed":false`)
 	s.ask("tenant remove ben", `"deleted":0`)
 	s.await("auth disable")
 	console := servertest.StartProgram(s.t, s.command("console -w json --secret-file=secret --endpoints="+url))

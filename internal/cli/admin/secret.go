@@ -26,7 +26,7 @@ type secretEdit struct{ name, short, from, to, advice string }
 
 var secretEdits = []secretEdit{
 	{"add", "Start rotating the secret: add a new one, which members trust but do not use yet", tlsconf.StepSingle, tlsconf.StepAdded,
-		`Then give every client new files with "holdfast certificate issue", and run "holdfast secret switch".`},
+		beforeSwitch},
 	{"switch", "Switch the members to the new secret; they still trust the old one", tlsconf.StepAdded, tlsconf.StepSwitched,
 		`Then run "holdfast secret drop".`},
 	{"drop", "Finish the rotation: delete the old secret, and close the connections that use it", tlsconf.StepSwitched, tlsconf.StepSingle,
@@ -82,13 +82,14 @@ func editSecrets(path string, edit func(*tlsconf.Secrets) error) error {
 	})
 }
 
-// askFunc returns what the members say about their secrets.
-type askFunc func() ([]doctor.MemberSecret, error)
+// askSecrets returns what the members say about their secrets.
+func askSecrets(cmd *cobra.Command, to *connect.Connector) ([]doctor.MemberSecret, error) {
+	return doctor.Secrets(cmd.Context(), doctor.Options{Spec: to.Spec, Timeout: to.Timeout})
+}
 
 // secretAction makes run the action of a secret subcommand, and adds the
-// connection flags. run gets the path of the secret file, the output format,
-// and a function that asks the members which secrets they have.
-func secretAction(c *cobra.Command, run func(cmd *cobra.Command, path, form string, ask askFunc) error) {
+// connection flags. run gets the path of the secret file and the output format.
+func secretAction(c *cobra.Command, run func(cmd *cobra.Command, path, form string, to *connect.Connector) error) {
 	f := connect.NewProgram(c)
 	c.RunE = f.Action(func(cmd *cobra.Command, args []string, to *connect.Connector) error {
 		path, form := cmd.Flag("secret-file").Value.String(), f.Globals.WriteOut
@@ -98,9 +99,7 @@ func secretAction(c *cobra.Command, run func(cmd *cobra.Command, path, form stri
 		if output.CheckSimpleOrJSON(form) != nil && (cmd.Name() != "status" || form != "table") {
 			return cmdline.BadArguments("--write-out is %q, which secret %s does not support", form, cmd.Name())
 		}
-		return run(cmd, path, form, func() ([]doctor.MemberSecret, error) {
-			return doctor.Secrets(cmd.Context(), doctor.Options{Spec: to.Spec, Timeout: to.Timeout})
-		})
+		return run(cmd, path, form, to)
 	})
 }
 
@@ -111,7 +110,11 @@ func (e secretEdit) command() *cobra.Command {
 	c := &cobra.Command{Use: e.name, Short: e.short, Long: e.short + ".\n\nIt edits the file of --secret-file, which you then copy to every member. " +
 		"It first asks all members, and refuses\nif the edit would lock out a member or a known client."}
 	force := c.Flags().Bool("force", false, "edit the file without asking the members")
-	secretAction(c, func(cmd *cobra.Command, path, _ string, ask askFunc) error {
+	if e.to == tlsconf.StepSwitched {
+		c.Long += " It cannot check clients with passwords, so it names their users."
+		cmdline.AddYesFlag(c)
+	}
+	secretAction(c, func(cmd *cobra.Command, path, _ string, to *connect.Connector) error {
 		var after tlsconf.Summary
 		advice := e.advice
 		err := editSecrets(path, func(s *tlsconf.Secrets) error {
@@ -129,14 +132,15 @@ func (e secretEdit) command() *cobra.Command {
 			if after = s.Summary(); *force {
 				return nil
 			}
-			members, err := ask()
+			members, err := askSecrets(cmd, to)
 			if err == nil {
 				err = errors.Join(checkMembers(members, path, before, after), checkClients(members))
 			}
 			if err != nil {
-				return fmt.Errorf("%w\n%s is unchanged; --force edits it anyway", err, path)
+				return fmt.Errorf("%w\n%s is unchanged, because the edit may lock somebody out; --force skips this check",
+					err, path)
 			}
-			return nil
+			return e.warnOfUnchecked(cmd, to)
 		})
 		if err == nil {
 			result := output.Object{"file": path, "secrets": after}
@@ -146,6 +150,24 @@ func (e secretEdit) command() *cobra.Command {
 		return err
 	})
 	return c
+}
+
+// warnOfUnchecked names the users whose clients the switch may lock out unnoticed. At a terminal, the switch asks.
+func (e secretEdit) warnOfUnchecked(cmd *cobra.Command, to *connect.Connector) error {
+	if e.to == tlsconf.StepSingle { // whoever connects after the switch has the new CA
+		return nil
+	}
+	unchecked := uncheckedClients(to)
+	switch {
+	case unchecked == "":
+		return nil
+	case e.to == tlsconf.StepAdded:
+		cmdline.Warn(cmd, "%s", unchecked)
+		return nil
+	}
+	cmdline.Warn(cmd, "%s Without it they cannot connect once the members have this file. "+
+		`"holdfast tenant renew DIRECTORY" puts it into credentials files, also after the switch.`, unchecked)
+	return cmdline.Confirm(cmd, "Do all their clients have the new CA?")
 }
 
 // checkMembers returns an error for each member that does not answer, or whose secret file is none of the allowed ones.
@@ -182,12 +204,12 @@ func secretStatusCommand() *cobra.Command {
 		Short: "Show which secrets each member has, and the next step of a rotation",
 		Long:  "Asks every member which secrets and revocations it has. Exits with 1 unless all have the same as the file of --secret-file.",
 	}
-	secretAction(c, func(cmd *cobra.Command, path, form string, ask askFunc) error {
+	secretAction(c, func(cmd *cobra.Command, path, form string, to *connect.Connector) error {
 		s, err := tlsconf.ReadSecrets(path)
 		if err != nil {
 			return err
 		}
-		members, err := ask()
+		members, err := askSecrets(cmd, to)
 		if err != nil {
 			return err
 		}
@@ -205,8 +227,14 @@ func secretStatusCommand() *cobra.Command {
 			return err
 		}
 		next := ""
-		if own.Step != tlsconf.StepSingle {
-			next = fmt.Sprintf(` Next: "holdfast secret %s".`, editFrom(own.Step).name)
+		switch own.Step {
+		case tlsconf.StepAdded:
+			next = " " + beforeSwitch
+			if unchecked := uncheckedClients(to); unchecked != "" {
+				cmdline.Warn(cmd, "%s", unchecked)
+			}
+		case tlsconf.StepSwitched:
+			next = ` Next: "holdfast secret drop".`
 		}
 		if waiting := checkClients(members); waiting != nil {
 			next = fmt.Sprintf(" But %v.%s", waiting, next)

@@ -7,6 +7,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -28,10 +29,10 @@ type sharedMember struct {
 	endpoint string
 }
 
-func startShared(t *testing.T) *sharedMember {
+func startShared(t *testing.T, flags ...string) *sharedMember {
 	t.Setenv("HOLDFASTCTL_COMMAND_TIMEOUT", "1m")
 	t.Setenv("HOLDFASTCTL_DIAL_TIMEOUT", "1m")
-	m := &sharedMember{t, servertest.Start(t, "--bcrypt-cost=4").Endpoint()}
+	m := &sharedMember{t, servertest.Start(t, append(flags, "--bcrypt-cost=4")...).Endpoint()}
 	t.Chdir(t.TempDir())
 	anybody := func(line string) outcome {
 		return holdfast("", append(strings.Fields(line), "--endpoints="+m.endpoint)...)
@@ -240,4 +241,111 @@ func lastPassword(lines, name string) (password string) {
 		}
 	}
 	return password
+}
+
+// follow runs the command in double quotes that begins with "holdfast " and then start. The printed one lacks only the
+// password.
+func (m *sharedMember) follow(text, start string) outcome {
+	m.t.Helper()
+	found := regexp.MustCompile(`"holdfast (` + start + `[^"]*)"`).FindStringSubmatch(text)
+	if found == nil {
+		m.t.Fatalf("this has no command %q:\n%s", start, text)
+	}
+	return holdfast("", append(strings.Fields(found[1]), "--password=secret")...)
+}
+
+// The next holder of a name is warned of the former one's password, and the remedy locks the former one out.
+func TestRemedyResetPassword(t *testing.T) {
+	m := startShared(t)
+	const warning = "gets the password of its existing file"
+	m.root("tenant add ann --prefix=/a/ --out=logins").is(t, 0)
+	if again := m.root("tenant add ann --out=logins").is(t, 0, "Kept"); strings.Contains(again.stderr, warning) {
+		t.Errorf("a repeated command says %s", again.stderr)
+	}
+	servertest.WriteFile(t, ".", "former.json", m.read("logins/ann.json"))
+	m.root("tenant remove ann --delete-keys").is(t, 0, "until revision 1 is compacted. ")
+	said := m.root("tenant add ann --prefix=/a/ --out=logins").is(t, 0, warning, "Delete logins/ann.json,").stderr
+	if err := os.Remove("logins/ann.json"); err != nil {
+		t.Fatal(err)
+	}
+	m.follow(said, "tenant add").is(t, 0)
+	with("logins/ann.json", "put /a/k v").is(t, 0)
+	with("former.json", "get /a/k").is(t, 2, "authentication failed")
+}
+
+// The advice for another prefix names its cost first, and has exactly that cost.
+func TestRemedyAddTenantAgain(t *testing.T) {
+	m := startShared(t)
+	for _, line := range []string{"user add pg:apple", "role add pg", "role grant-permission pg readwrite / --prefix",
+		"user grant-role pg pg"} {
+		m.root(line).is(t, 0)
+	}
+	m.root("tenant add pg").is(t, 0, "can also write beyond its prefix")
+	m.root("tenant list").is(t, 0, "can write beyond its prefix")
+	holdfast("", "put", "/pg/leader", "me", "--ttl=600", "--user=pg:apple", "--endpoints="+m.endpoint).is(t, 0)
+	m.root("put /pg/config stays").is(t, 0)
+
+	const correction = "tenant add pg --prefix=/service/pg/ --out=logins"
+	said := m.root(correction).is(t, 1, `has the prefix "/pg/"`, "loses its password, its other roles and its leases")
+	m.follow(said.stderr, "tenant remove").is(t, 0, "1 lease and 1 key")
+	m.root(correction).is(t, 0, "Wrote")
+	with("logins/pg.json", "put /service/pg/k v").is(t, 0)
+	m.root("get /pg/config").is(t, 0, "stays")
+	m.root("tenant list -w json").is(t, 0, `"writesBeyondPrefix":false`)
+}
+
+// An undelete that stops at a limit names that one, and ends after the printed steps.
+func TestRemedyLiftLimit(t *testing.T) {
+	m := startShared(t)
+	value := strings.Repeat("v", 60_000)
+	m.root("tenant add ann --size=100000 --rate=unlimited").is(t, 0)
+	servertest.WaitFor(t, "the count", func() bool { return !strings.Contains(m.root("tenant list").stdout, "counting") })
+	for _, line := range []string{"put /ann/a " + value, "del /ann/a", "put /ann/b " + value} {
+		m.root(line).is(t, 0)
+	}
+	const undelete = "undelete --prefix /ann/ --at=2 --exact --yes"
+	said := m.root(undelete).is(t, 1, "database space exceeded", `"ann" has reached its limit`).stderr
+	m.follow(said, "tenant set ann --size=unlimited").is(t, 0)
+	m.root(undelete).is(t, 0)
+	m.follow(said, "tenant set ann --size=1").is(t, 0, "size 98 KiB")
+	m.root("get /ann/a").is(t, 0, value)
+
+	m.root("tenant set ann --rate=1").is(t, 0)
+	m.root("put /ann/a "+value).is(t, 0)
+	m.root("del /ann/a").is(t, 0)
+	m.root("undelete /ann/a --yes").is(t, 1, "too many requests", "--rate=unlimited", "--rate=1 ")
+}
+
+// A renewal changes only the hosts and the CA, and only in files of this cluster (tenants.T2).
+func TestTenantRenew(t *testing.T) {
+	other := startShared(t)
+	other.root("tenant add ann dan --out=logins").is(t, 0)
+	foreign := map[string][]byte{"ann": other.read("logins/ann.json"), "dan": other.read("logins/dan.json"),
+		"notes": []byte("{}")}
+	m := startShared(t)
+	m.root("user add old:apple").is(t, 0)
+	m.root("tenant add ann bob old --out=logins").is(t, 0)
+	m.root("tenant renew logins").is(t, 0, "ann.json is current", "old.json is current")
+
+	_, port, _ := strings.Cut(strings.TrimPrefix(m.endpoint, "http://"), ":")
+	moved := strings.NewReplacer(`"port": `+port, `"port": 1`, `"tenant"`, `"mine": 12345678901234567890, "tenant"`)
+	servertest.WriteFile(t, "logins", "bob.json", []byte(moved.Replace(string(m.read("logins/bob.json")))))
+	m.root("tenant add bob --out=logins").is(t, 1, "tenant renew logins")
+	for name, content := range foreign {
+		servertest.WriteFile(t, "logins", "a-"+name+".json", content)
+	}
+	m.root("tenant renew logins").is(t, 1, "Renewed logins/bob.json", "a-ann.json is unchanged: its password",
+		`no user "dan"`, "a-notes.json is unchanged")
+	with("logins/bob.json", "put /bob/k v").is(t, 0)
+	if renewed := string(m.read("logins/bob.json")); !strings.Contains(renewed, `"mine": 12345678901234567890`) {
+		t.Errorf("a field is lost:\n%s", renewed)
+	}
+	for name, content := range foreign {
+		if !bytes.Equal(m.read("logins/a-"+name+".json"), content) {
+			t.Errorf("the file of %s was changed", name)
+		}
+	}
+	m.root("tenant renew missing").is(t, 1, "no such file")
+	m.root("tenant renew .").is(t, 1, "no file NAME.json")
+	m.root("tenant renew").is(t, 128)
 }

@@ -163,6 +163,11 @@ func (c *Connector) Request(do func(ctx context.Context, client *clientv3.Client
 		return err
 	}
 	defer client.Close()
+	return c.RequestWith(client, do)
+}
+
+// RequestWith is Request with an open client.
+func (c *Connector) RequestWith(client *clientv3.Client, do func(context.Context, *clientv3.Client) error) error {
 	ctx, cancel := context.WithTimeout(context.Background(), c.Timeout)
 	defer cancel()
 	return c.WrapError(c.FailFast(ctx, client, func(ctx context.Context) error { return do(ctx, client) }), c.Timeout)

@@ -5,6 +5,7 @@
 //	connection.grpc.scheme                            https, which is the default, or http
 //	connection.grpc.authentication.username, .password
 //	connection.grpc.certificate.certificate_base64    the CA, as base64 of its PEM
+//	connection.grpc.certificate.name                  a file name for the CA; it is written and never read
 //	tenant.prefix                                     only in Holdfast's files
 //
 // Only the hosts are required. All other fields of a file are ignored.
@@ -12,6 +13,7 @@ package credfile
 
 import (
 	"bytes"
+	"crypto/sha256"
 	"encoding/base64"
 	"encoding/json"
 	"errors"
@@ -56,6 +58,7 @@ type document struct {
 			} `json:"authentication"`
 			Certificate struct {
 				Base64 string `json:"certificate_base64"`
+				Name   any    `json:"name"` // a string, unless another program has written it
 			} `json:"certificate,omitzero"`
 		} `json:"grpc"`
 	} `json:"connection"`
@@ -85,8 +88,14 @@ func (f *File) scheme() string {
 }
 
 // Encode returns the text of the file.
-func (f *File) Encode() ([]byte, error) {
-	var d document
+func (f *File) Encode() ([]byte, error) { return encode(f.document()) }
+
+func encode(document any) ([]byte, error) {
+	text, err := json.MarshalIndent(document, "", "  ")
+	return append(text, '\n'), err
+}
+
+func (f *File) document() (d document) {
 	grpc := &d.Connection.GRPC
 	for _, address := range f.Addresses {
 		// An IPv6 address keeps its brackets, because python-etcd3 joins host and port with a colon.
@@ -95,10 +104,14 @@ func (f *File) Encode() ([]byte, error) {
 	}
 	grpc.Scheme = f.scheme()
 	grpc.Authentication.Username, grpc.Authentication.Password = f.User, f.Password
-	grpc.Certificate.Base64 = base64.StdEncoding.EncodeToString(f.CA)
+	if len(f.CA) > 0 {
+		// The name follows the content, so that a program does not take an older file of that name for this CA.
+		sum := sha256.Sum256(f.CA)
+		grpc.Certificate.Base64 = base64.StdEncoding.EncodeToString(f.CA)
+		grpc.Certificate.Name = fmt.Sprintf("ca-%x.crt", sum[:6])
+	}
 	d.Tenant.Prefix = f.Prefix
-	text, err := json.MarshalIndent(d, "", "  ")
-	return append(text, '\n'), err
+	return d
 }
 
 // Read reads a file that any editor has saved. The error names the file, and never has its password.

@@ -39,24 +39,32 @@ has the role root; "auth enable" creates that role and grants it to that user if
 
 func authEnableCommand(f *connect.Program) *cobra.Command {
 	cmd := &cobra.Command{Use: "enable", Short: "Enable authentication"}
+	cmdline.AddYesFlag(cmd)
 	cmd.Args = cmdline.Args(cobra.NoArgs, "auth enable command does not accept any arguments")
 	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
-		return setAuthEnabled(f, cmd, "Authentication Enabled", func(ctx context.Context, client *clientv3.Client) error {
-			for {
-				_, err := client.AuthEnable(ctx)
-				if !errors.Is(err, rpctypes.ErrRootRoleNotExist) {
-					return err
-				}
-				if _, err := client.RoleAdd(ctx, "root"); err != nil {
-					return err
-				}
-				if _, err := client.UserGrantRole(ctx, "root", "root"); err != nil {
-					return err
-				}
-			}
-		})
+		c, err := f.TextConnector(cmd)
+		if err == nil {
+			err = requestUnlessLockedOut(cmd, c, enabling, enableAuth)
+		}
+		return printDone(cmd, "Authentication Enabled", err)
 	})
 	return cmd
+}
+
+// enableAuth enables authentication, and gives the user root the role root if it lacks that.
+func enableAuth(ctx context.Context, client *clientv3.Client) error {
+	for {
+		_, err := client.AuthEnable(ctx)
+		if !errors.Is(err, rpctypes.ErrRootRoleNotExist) {
+			return err
+		}
+		if _, err := client.RoleAdd(ctx, "root"); err != nil {
+			return err
+		}
+		if _, err := client.UserGrantRole(ctx, "root", "root"); err != nil {
+			return err
+		}
+	}
 }
 
 func authDisableCommand(f *connect.Program) *cobra.Command {
@@ -67,26 +75,23 @@ func authDisableCommand(f *connect.Program) *cobra.Command {
 		if err := cmdline.Confirm(cmd, "Everybody who reaches the cluster can then read and write everything. Continue?"); err != nil {
 			return err
 		}
-		return setAuthEnabled(f, cmd, "Authentication Disabled", func(ctx context.Context, client *clientv3.Client) error {
-			_, err := client.AuthDisable(ctx)
-			return err
-		})
+		c, err := f.TextConnector(cmd)
+		if err == nil {
+			err = c.Request(func(ctx context.Context, client *clientv3.Client) error {
+				_, err := client.AuthDisable(ctx)
+				return err
+			})
+		}
+		return printDone(cmd, "Authentication Disabled", err)
 	})
 	return cmd
 }
 
-// setAuthEnabled sends the request that enables or disables authentication, and
-// prints the message done, which is the same in every output format.
-func setAuthEnabled(f *connect.Program, cmd *cobra.Command, done string, request func(context.Context, *clientv3.Client) error) error {
-	c, err := f.TextConnector(cmd)
+// printDone prints the message done, which is the same in every output format, unless the request has failed.
+func printDone(cmd *cobra.Command, done string, err error) error {
 	if err != nil {
 		return err
 	}
-	return c.Request(func(ctx context.Context, client *clientv3.Client) error {
-		if err := request(ctx, client); err != nil {
-			return err
-		}
-		_, err := fmt.Fprintln(cmd.OutOrStdout(), done)
-		return err
-	})
+	_, err = fmt.Fprintln(cmd.OutOrStdout(), done)
+	return cmdline.WithExitCode(cmdline.ExitFailed, err)
 }

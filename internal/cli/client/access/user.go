@@ -23,14 +23,9 @@ func UserCommand(f *connect.Program) *cobra.Command {
 		Use:   "user <subcommand>",
 		Short: "Manage users, their passwords and their roles",
 	}
-	cmd.AddCommand(userAddCommand(f), userGetCommand(f), userPasswdCommand(f))
+	cmd.AddCommand(userAddCommand(f), userGetCommand(f), userPasswdCommand(f), userDeleteCommand(f),
+		userRevokeRoleCommand(f))
 	return f.WithRPCs(cmd, []connect.RPC{
-		{Use: "delete <user name>", Short: "Delete a user", Formats: output.UsualFormats,
-			Args: 1, Usage: "user delete command requires user name as its argument",
-			Send: func(ctx context.Context, client *clientv3.Client, args []string) (output.Reply, error) {
-				resp, err := client.UserDelete(ctx, args[0])
-				return output.SentenceReply((*pb.AuthUserDeleteResponse)(resp), "User %s deleted", args[0]), err
-			}},
 		{Use: "list", Short: "List all users", Formats: output.WithProtobuf,
 			Usage: "user list command requires no arguments",
 			Send: func(ctx context.Context, client *clientv3.Client, _ []string) (output.Reply, error) {
@@ -43,13 +38,54 @@ func UserCommand(f *connect.Program) *cobra.Command {
 				resp, err := client.UserGrantRole(ctx, args[0], args[1])
 				return output.SentenceReply((*pb.AuthUserGrantRoleResponse)(resp), "Role %s is granted to user %s", args[1], args[0]), err
 			}},
-		{Use: "revoke-role <user name> <role name>", Short: "Revoke a role from a user", Formats: output.UsualFormats,
-			Args: 2, Usage: "user revoke-role requires user name and role name as its argument",
-			Send: func(ctx context.Context, client *clientv3.Client, args []string) (output.Reply, error) {
-				resp, err := client.UserRevokeRole(ctx, args[0], args[1])
-				return output.SentenceReply((*pb.AuthUserRevokeRoleResponse)(resp), "Role %s is revoked from user %s", args[1], args[0]), err
-			}},
 	})
+}
+
+func userDeleteCommand(f *connect.Program) *cobra.Command {
+	return takingAccess(f, connect.RPC{Use: "delete <user name>", Short: "Delete a user",
+		Args: 1, Usage: "user delete command requires user name as its argument",
+		Send: func(ctx context.Context, client *clientv3.Client, args []string) (output.Reply, error) {
+			resp, err := client.UserDelete(ctx, args[0])
+			return output.SentenceReply((*pb.AuthUserDeleteResponse)(resp), "User %s deleted", args[0]), err
+		}})
+}
+
+func userRevokeRoleCommand(f *connect.Program) *cobra.Command {
+	return takingAccess(f, connect.RPC{Use: "revoke-role <user name> <role name>", Short: "Revoke a role from a user",
+		Args: 2, Usage: "user revoke-role requires user name and role name as its argument",
+		Send: func(ctx context.Context, client *clientv3.Client, args []string) (output.Reply, error) {
+			resp, err := client.UserRevokeRole(ctx, args[0], args[1])
+			return output.SentenceReply((*pb.AuthUserRevokeRoleResponse)(resp),
+				"Role %s is revoked from user %s", args[1], args[0]), err
+		}})
+}
+
+// takingAccess returns the command of an RPC that takes all roles of the user in its first argument, or else the role
+// in its second.
+func takingAccess(f *connect.Program, r connect.RPC) *cobra.Command {
+	cmd := &cobra.Command{Use: r.Use, Short: r.Short, Args: cmdline.Args(cobra.ExactArgs(r.Args), r.Usage)}
+	cmdline.AddYesFlag(cmd)
+	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
+		c, printer, err := f.Connect(cmd, output.UsualFormats)
+		if err != nil {
+			return err
+		}
+		var reply output.Reply
+		send := func(ctx context.Context, client *clientv3.Client) (err error) {
+			reply, err = r.Send(ctx, client, args)
+			return err
+		}
+		if len(args) == 1 || args[1] == "root" {
+			err = requestUnlessLockedOut(cmd, c, losingRoot(args[0]), send)
+		} else {
+			err = c.Request(send)
+		}
+		if err != nil {
+			return err
+		}
+		return printer.Print(reply)
+	})
+	return cmd
 }
 
 func userAddCommand(f *connect.Program) *cobra.Command {

@@ -21,6 +21,7 @@ import (
 	"holdfast/internal/cli/cmdline"
 	"holdfast/internal/cli/connect"
 	"holdfast/internal/cli/terminal"
+	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/directory"
 	"holdfast/internal/lib/shell"
 	"holdfast/internal/lib/writeback"
@@ -68,6 +69,9 @@ complete only if the exit code is 0.`,
 			if err != nil {
 				return &cmdline.Error{Code: cmdline.ExitInterrupted, Err: err, Hint: c.Hint(err, c.Spec.Endpoints, c.Timeout)}
 			}
+			if terminal.IsHoldfast(cmd) && terminal.IsTerminal(cmd.ErrOrStderr()) {
+				defer warnOfTenants(cmd, c)
+			}
 			if isStdout(path) {
 				return nil
 			}
@@ -78,6 +82,18 @@ complete only if the exit code is 0.`,
 			}
 			return s.Err
 		}),
+	}
+}
+
+// warnOfTenants says what the snapshot lacks, if the cluster has tenants.
+func warnOfTenants(cmd *cobra.Command, c *connect.Connector) {
+	// The snapshot is saved. An etcd cannot answer, and neither can a member without a quorum.
+	list, _ := connect.Fetch(c, func(ctx context.Context, to *clientv3.Client) (*holdfastpb.TenantListResponse, error) {
+		return holdfastpb.NewTenantsClient(to.ActiveConnection()).List(ctx, &holdfastpb.TenantListRequest{})
+	})
+	if n := len(list.GetTenants()); n > 0 {
+		cmdline.Warn(cmd, "etcd's format drops the limits of tenants and the owners of leases. The cluster has %s. "+
+			"\"holdfast backup\" keeps both.", shell.Count(n, "tenant"))
 	}
 }
 

@@ -47,6 +47,7 @@ type keyWriter struct {
 	timeout   time.Duration // of one write; 0 means none
 	batch     []keyWrite    // added, and not yet written
 	bytes     int           // of batch
+	last      []keyWrite    // of the last flush
 	revisions revisionSet
 	written   int
 	conflicts int // keys that somebody else has written
@@ -88,7 +89,8 @@ func (u *undeletion) write(ctx context.Context) error {
 		s.Err = u.printJSON(&w)
 	}
 	if err != nil {
-		return &cmdline.Error{Code: cmdline.ExitFailed, Err: connect.PlainError(ctx, err), Hint: "To write the rest: " + u.commandAt(u.request.Revision)}
+		hint := u.limitHint(ctx, &w, err) + "To write the rest: " + u.commandAt(u.request.Revision)
+		return &cmdline.Error{Code: cmdline.ExitFailed, Err: connect.PlainError(ctx, err), Hint: hint}
 	}
 	return s.Err
 }
@@ -116,7 +118,7 @@ func (w *keyWriter) add(ctx context.Context, one keyWrite, maxOps int) (err erro
 // flush executes the writes that were added.
 func (w *keyWriter) flush(ctx context.Context) error {
 	batch := w.batch
-	w.batch, w.bytes = nil, 0
+	w.batch, w.bytes, w.last = nil, 0, batch
 	return w.commit(ctx, batch)
 }
 

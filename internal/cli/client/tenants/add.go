@@ -36,12 +36,12 @@ func addCommand(f *connect.Program) *cobra.Command {
 
 A new user gets a generated password. A user that exists becomes a tenant, and keeps its password. A tenant that exists
 keeps its password and limits, so the command can be repeated. Files are never replaced: the password in an existing
-NAME.json is used again.
+NAME.json is used again, with a warning if the user is new.
 
 The default limits are --size=16Mi --rate=64Ki --leases=1000 --watches=1000.`,
 		Example: `  tenant add alice bob --size=16Mi --out=logins
   tenant add alice --reset-password --out=logins
-  tenant add kube --prefix=/kube/ --size=2Gi --rate=1Mi --leases=unlimited --certificate --out=kube`,
+  tenant add kube --prefix=/kube/ --size=2Gi --rate=unlimited --leases=unlimited --certificate --out=kube`,
 	}
 	o := addOptions{limits: addLimitFlags(cmd)}
 	flags := cmd.Flags()
@@ -98,6 +98,8 @@ type newcomer struct {
 	name, prefix string
 	password     string // what the user's password shall be; empty if it has none or keeps its own
 	hasFiles     bool   // from an earlier run
+	outdated     bool   // its file lacks a CA or a host of the cluster
+	isNew        bool   // its user did not exist
 }
 
 func (a *adder) run(names []string) error {
@@ -143,7 +145,11 @@ func (a *adder) plan(names []string) (newcomers []newcomer, err error) {
 	}
 	for _, name := range names {
 		n := newcomer{name: name, prefix: cmp.Or(a.prefix, prefixes[name], "/"+name+"/")}
-		if a.usesPasswords() && (a.resetPassword || !slices.Contains(users.Users, name)) {
+		if present, isTenant := prefixes[name]; isTenant && present != n.prefix {
+			return nil, a.needsRemoval(name,
+				fmt.Errorf("%s: the tenant exists: %[1]q has the prefix %q; nothing was changed", name, present))
+		}
+		if n.isNew = !slices.Contains(users.Users, name); a.usesPasswords() && (a.resetPassword || n.isNew) {
 			n.password = rand.Text()
 		}
 		if a.certificates != nil {
@@ -169,6 +175,9 @@ func (a *adder) add(n newcomer, position int) error {
 		}
 	}
 	r, rejected, err := a.send(n)
+	if !rejected { // also if the outcome is unknown, because the next run finds the user and cannot warn
+		defer a.warnOfOldPassword(n)
+	}
 	if err != nil {
 		switch {
 		case n.password == "":
@@ -204,11 +213,11 @@ func (a *adder) send(n newcomer) (r *holdfastpb.TenantAddResponse, rejected bool
 	case n.password == "" || r.PasswordValid:
 		return r, false, nil
 	case r.Tenant.NoPassword:
-		return nil, true, errors.New("it is a tenant, but its user was made without a password, and cannot get one; " +
-			"use --certificate, or remove the tenant and add it again")
+		return nil, true, a.needsRemoval(n.name, errors.New("it is a tenant, but its user was made without "+
+			"a password, and cannot get one; --certificate issues files for it"))
 	case !a.resetPassword && n.hasFiles:
-		return nil, true, fmt.Errorf("it is a tenant, but the password in %s is not its user's; move the file away, "+
-			"or add --reset-password to give the user that password", a.logins.path(n.name))
+		return nil, true, &cmdline.Error{Code: cmdline.ExitFailed, Hint: a.resetAdvice(n),
+			Err: fmt.Errorf("it is a tenant, but the password in %s is not its user's", a.logins.path(n.name))}
 	case !a.resetPassword:
 		return nil, true, errors.New("somebody else has just added its user; run the command again")
 	}
@@ -246,8 +255,8 @@ func (a *adder) report(n newcomer, r *holdfastpb.TenantAddResponse) {
 		text += fmt.Sprintf(" %s %s.", verb, a.logins.path(n.name))
 	case a.logins != nil:
 		result["file"], result["fileLacksPassword"] = a.logins.path(n.name), true
-		text += fmt.Sprintf(" It keeps its password. %s %s, which lacks that password. "+
-			"If nobody knows the password, delete that file and add --reset-password.", verb, a.logins.path(n.name))
+		text += fmt.Sprintf(" It keeps its password. %s %s, which lacks that password. %s",
+			verb, a.logins.path(n.name), a.resetAdvice(n))
 	case n.password != "":
 		result["password"] = n.password
 		text += " Its password is " + n.password
@@ -255,9 +264,13 @@ func (a *adder) report(n newcomer, r *holdfastpb.TenantAddResponse) {
 		text += " It keeps its password."
 	}
 	a.print(result, text)
-	if a.resetPassword && n.hasFiles {
-		cmdline.Warn(a.cmd, "%s has the password of its existing file. For a new one, move that file away first.",
-			n.name)
+	if n.outdated {
+		cmdline.Warn(a.cmd, "%s does not have the cluster's present hosts and CAs. \"%s\" renews it.",
+			a.logins.path(n.name), a.logins.renew)
+	}
+	if r.Tenant.WritesBeyondPrefix {
+		cmdline.Warn(a.cmd, "%s can also write beyond its prefix, where its limits do not hold. \"%s\" shows its roles.",
+			n.name, shell.ToCluster(a.to.Flags, "user", "get", n.name, "--detail"))
 	}
 	if differ(r.Tenant, a.limits) {
 		cmdline.Warn(a.cmd, "%s keeps its limits: %s. \"holdfast tenant set\" changes them.",
@@ -270,19 +283,5 @@ func (a *adder) print(result output.Object, text string) {
 		a.printer.JSON(result)
 	} else {
 		a.printer.Line("%s", text)
-	}
-}
-
-// warnIfCertificatesAreRequired says so if a password alone lets nobody in.
-func (a *adder) warnIfCertificatesAreRequired() {
-	overview, err := request(a.session, func(ctx context.Context) (*holdfastpb.OverviewResponse, error) {
-		return holdfastpb.NewOverviewClient(a.client.ActiveConnection()).Get(ctx, &holdfastpb.OverviewRequest{})
-	})
-	if err != nil {
-		cmdline.Warn(a.cmd, "it is not known whether the members admit clients without a certificate: %v. \"%s\" "+
-			"checks the cluster.", err, shell.ToCluster(a.to.Flags, "status"))
-	} else if overview.ClientCertificates {
-		cmdline.Warn(a.cmd, "the members require a client certificate, so a password alone lets nobody in. "+
-			"Restart them one at a time with --client-cert-auth=false.")
 	}
 }

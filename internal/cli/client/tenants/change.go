@@ -57,7 +57,8 @@ func removeCommand(f *connect.Program) *cobra.Command {
 		Short: "Remove tenants, and end their logins, watches and leases",
 		Long: `Remove tenants with their users and roles, and end their logins, watches and leases.
 
-The keys of those leases are deleted. The other keys stay, unless --delete-keys is given.`,
+The keys of those leases are deleted. The other keys stay, unless --delete-keys is given. The history
+keeps deleted values until it is compacted, and whoever gets the prefix next can read them.`,
 	}
 	deleteKeys := cmd.Flags().Bool("delete-keys", false, "also delete all keys under the prefix")
 	cmdline.AddYesFlag(cmd)
@@ -66,9 +67,9 @@ The keys of those leases are deleted. The other keys stay, unless --delete-keys 
 			return err
 		}
 		return withSession(f, cmd, func(s *session) error {
-			lost := "their logins and leases"
+			lost := "their passwords and leases"
 			if *deleteKeys {
-				lost = "their logins, their leases and all keys under their prefixes"
+				lost = "their passwords, their leases and all keys under their prefixes"
 			}
 			if err := f.AnnounceContext(cmd); err != nil {
 				return err
@@ -77,19 +78,31 @@ The keys of those leases are deleted. The other keys stay, unless --delete-keys 
 			if err := cmdline.Confirm(cmd, question); err != nil {
 				return err
 			}
-			return forEach(names, func(name string) error { return s.remove(name, *deleteKeys) })
+			return s.removeAll(names, *deleteKeys)
 		})
 	})
 	return cmd
 }
 
-func (s *session) remove(name string, deleteKeys bool) error {
-	r, err := request(s, func(ctx context.Context) (*holdfastpb.TenantRemoveResponse, error) {
-		return s.tenants.Remove(ctx, &holdfastpb.TenantRemoveRequest{Name: name, DeleteKeys: deleteKeys})
+func (s *session) removeAll(names []string, deleteKeys bool) error {
+	var revision int64 // of the last removal
+	err := forEach(names, func(name string) error {
+		r, err := request(s, func(ctx context.Context) (*holdfastpb.TenantRemoveResponse, error) {
+			return s.tenants.Remove(ctx, &holdfastpb.TenantRemoveRequest{Name: name, DeleteKeys: deleteKeys})
+		})
+		if err != nil {
+			return err
+		}
+		revision = r.Header.GetRevision()
+		return s.printRemoval(name, r, deleteKeys)
 	})
-	if err != nil {
-		return err
+	if deleteKeys && revision > 0 { // also if nothing was left to delete, because the tenant has deleted keys before
+		s.warnOfHistory(revision)
 	}
+	return err
+}
+
+func (s *session) printRemoval(name string, r *holdfastpb.TenantRemoveResponse, deleteKeys bool) error {
 	text := fmt.Sprintf("Removed the tenant %s, with %s and %s.", name, shell.Count(r.Leases, "lease"),
 		shell.Count(r.Deleted, "key"))
 	if !deleteKeys {

@@ -68,7 +68,7 @@ func (s *session) printList(list []*holdfastpb.Tenant) error {
 		}
 		objects = append(objects, output.Object{"name": t.Name, "prefix": string(t.Prefix), "limits": limitsOf(t),
 			"usage": usage, "counting": u.GetCounting(), "near": near, "reached": reached,
-			"noPassword": t.NoPassword, "noAccess": t.NoAccess})
+			"noPassword": t.NoPassword, "noAccess": t.NoAccess, "writesBeyondPrefix": t.WritesBeyondPrefix})
 
 		used := usage.texts()
 		if u.GetCounting() {
@@ -93,6 +93,9 @@ func describeState(t *holdfastpb.Tenant, near, reached []string) string {
 	var parts []string
 	if t.NoAccess {
 		parts = append(parts, "no access: add it again")
+	}
+	if t.WritesBeyondPrefix {
+		parts = append(parts, "can write beyond its prefix")
 	}
 	if len(reached) > 0 {
 		parts = append(parts, "at limit: "+strings.Join(reached, ", "))

@@ -3,6 +3,7 @@ package tenants
 import (
 	"bytes"
 	"context"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -13,30 +14,40 @@ import (
 	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/peer"
 
 	"holdfast/internal/cli/cmdline"
 	"holdfast/internal/cli/credfile"
 	"holdfast/internal/lib/directory"
 	"holdfast/internal/lib/pemfile"
+	"holdfast/internal/lib/shell"
 	"holdfast/internal/lib/tlsconf"
 )
 
 // loginFiles is a directory with the credentials files of one cluster.
 type loginFiles struct {
 	dir     string
-	cluster credfile.File // what all files have in common
+	cluster credfile.File       // what all files have in common
+	shown   []*x509.Certificate // by the member that this command has reached, if it has TLS
+	renew   string              // the command that renews the files
 }
 
 // newLoginFiles asks for the members' addresses. The files get the CA that this command trusts.
 func newLoginFiles(dir string, s *session) (*loginFiles, error) {
-	list, err := request(s, func(ctx context.Context) (*clientv3.MemberListResponse, error) {
-		return s.client.MemberList(ctx)
+	var member peer.Peer
+	list, err := request(s, func(ctx context.Context) (*pb.MemberListResponse, error) {
+		return pb.NewClusterClient(s.client.ActiveConnection()).MemberList(ctx,
+			&pb.MemberListRequest{Linearizable: true}, grpc.WaitForReady(true), grpc.Peer(&member))
 	})
 	if err != nil {
 		return nil, err
 	}
-	l := &loginFiles{dir: dir}
+	l := &loginFiles{dir: dir, renew: shell.ToCluster(s.to.Flags, "tenant", "renew", dir)}
+	if secure, ok := member.AuthInfo.(credentials.TLSInfo); ok {
+		l.shown = secure.State.PeerCertificates
+	}
 	urls := advertised(list.Members, "https")
 	if l.cluster.TLS = len(urls) > 0; l.cluster.TLS {
 		if l.cluster.CA, err = tlsconf.TrustOf(s.to.Spec.Secure.Cacert).Authorities(); err != nil {
@@ -98,34 +109,67 @@ func (l *loginFiles) reuse(n *newcomer) error {
 		reason = fmt.Sprintf("is for the user %q", old.User)
 	case old.Prefix != "" && old.Prefix != n.prefix:
 		reason = fmt.Sprintf("is for the prefix %q", old.Prefix)
-	case !l.reachedBy(old):
-		reason = "has the addresses or the CA of another cluster"
+	case !l.overlaps(old) || !l.trustsMembers(old):
+		return fmt.Errorf("%s exists and has the addresses or the CA of another cluster, or outdated ones: "+
+			"\"%s\" renews the files of this cluster, and refuses others", path, l.renew)
 	case old.Password == "" && n.password != "":
 		reason = "has no password"
 	default:
-		n.password, n.hasFiles = old.Password, true
+		n.password, n.hasFiles, n.outdated = old.Password, true, !l.isCurrent(old)
 		return nil
 	}
 	return fmt.Errorf("%s exists and %s: move it away, or choose another --out", path, reason)
 }
 
-// reachedBy reports whether a file has an address and a CA of this cluster. One of each is enough, because members and
+// overlaps reports whether a file has an address and a CA of this cluster. One of each is enough, because members and
 // secrets change.
-func (l *loginFiles) reachedBy(f *credfile.File) bool {
-	trusted := len(l.cluster.CA) == 0
-	blocks, _ := pemfile.Read(f.CA, pemfile.Certificate) // credfile has checked it, so an error means that it is empty
-	for _, block := range blocks {
-		trusted = trusted || bytes.Contains(l.cluster.CA, block.PEM())
-	}
+func (l *loginFiles) overlaps(f *credfile.File) bool {
+	trusted := len(l.cluster.CA) == 0 || slices.Contains(l.findCAs(f), true)
 	known := func(address string) bool { return slices.Contains(l.cluster.Addresses, address) }
 	return trusted && f.TLS == l.cluster.TLS && slices.ContainsFunc(f.Addresses, known)
 }
 
-// write creates the file of a tenant, durably. Many clients use only the first host, so position chooses that one.
-func (l *loginFiles) write(n newcomer, position int) error {
+// isCurrent reports whether a file has all CAs of this cluster, and exactly its addresses.
+func (l *loginFiles) isCurrent(f *credfile.File) bool {
+	sorted := func(addresses []string) []string { return slices.Sorted(slices.Values(addresses)) }
+	return !slices.Contains(l.findCAs(f), false) && slices.Equal(sorted(f.Addresses), sorted(l.cluster.Addresses))
+}
+
+// findCAs reports for each CA of this cluster whether a file has it.
+func (l *loginFiles) findCAs(f *credfile.File) (found []bool) {
+	blocks, _ := pemfile.Read(l.cluster.CA, pemfile.Certificate) // tlsconf has checked it, so it can only be empty
+	for _, block := range blocks {
+		found = append(found, bytes.Contains(f.CA, block.PEM()))
+	}
+	return found
+}
+
+// trustsMembers reports whether a file's CAs accept the certificate that this command has been shown. After
+// "secret switch" a file may have one of the cluster's two CAs, and still not connect.
+func (l *loginFiles) trustsMembers(f *credfile.File) bool {
+	options := x509.VerifyOptions{Roots: x509.NewCertPool(), Intermediates: x509.NewCertPool()}
+	if len(l.shown) == 0 || !options.Roots.AppendCertsFromPEM(f.CA) {
+		return true
+	}
+	for _, certificate := range l.shown[1:] {
+		options.Intermediates.AddCert(certificate)
+	}
+	_, err := l.shown[0].Verify(options)
+	_, unknown := errors.AsType[x509.UnknownAuthorityError](err)
+	return !unknown
+}
+
+// beginningAt returns what all files have in common. Many clients use only the first host, so position chooses that.
+func (l *loginFiles) beginningAt(position int) credfile.File {
 	f := l.cluster
 	first := position % len(f.Addresses)
 	f.Addresses = slices.Concat(f.Addresses[first:], f.Addresses[:first])
+	return f
+}
+
+// write creates the file of a tenant, durably.
+func (l *loginFiles) write(n newcomer, position int) error {
+	f := l.beginningAt(position)
 	f.User, f.Password, f.Prefix = n.name, n.password, n.prefix
 	text, err := f.Encode()
 	if err != nil {

@@ -4,7 +4,7 @@
 //
 //	T1  With --out, a password is on the disk before the cluster gets it. Its file is removed again only if the
 //	    cluster has refused it. So no failure loses a password, and the same command completes the work.
-//	T2  No file is replaced.
+//	T2  Only "tenant renew" replaces a file. It does so atomically, and keeps the password.
 //	T3  A command that succeeds has reported only passwords that are valid.
 package tenants
 
@@ -36,7 +36,7 @@ func Command(f *connect.Program) *cobra.Command {
 A tenant is a user, a role with the same name, and a prefix. Its limits keep its mistakes from stopping the others.
 Authentication must be enabled, and changes need the role root.`,
 	}
-	cmd.AddCommand(addCommand(f), listCommand(f), setCommand(f), removeCommand(f))
+	cmd.AddCommand(addCommand(f), listCommand(f), setCommand(f), removeCommand(f), renewCommand(f))
 	return cmd
 }
 

@@ -1,0 +1,53 @@
+package tenants
+
+import (
+	"context"
+
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/feature/diagnose/logins"
+	"holdfast/internal/feature/diagnose/remedy"
+	"holdfast/internal/lib/shell"
+)
+
+// This file has what "tenant add" says about who can log in afterwards.
+
+// needsRemoval adds the advice to an error that only the removal of the tenant can end.
+func (a *adder) needsRemoval(name string, err error) error {
+	remove := shell.ToCluster(a.to.Flags, "tenant", "remove", name)
+	hint := remedy.AddTenantAgain.Text(remedy.Shape{}, "{remove}", remove)
+	return &cmdline.Error{Code: cmdline.ExitFailed, Err: err, Hint: hint}
+}
+
+// resetAdvice says how a tenant gets a credentials file with a new password.
+func (a *adder) resetAdvice(n newcomer) string {
+	command := shell.ToCluster(a.to.Flags, "tenant", "add", n.name, "--reset-password", "--out="+a.out)
+	return remedy.ResetPassword.Text(remedy.Shape{}, "{file}", a.logins.path(n.name), "{command}", command)
+}
+
+// warnOfOldPassword warns if a user has been given the password of an existing file. The file of an interrupted run
+// looks the same as that of an earlier holder of the name, so only the operator can tell them apart.
+func (a *adder) warnOfOldPassword(n newcomer) {
+	if a.logins != nil && n.hasFiles && (n.isNew || a.resetPassword) {
+		cmdline.Warn(a.cmd, "%s gets the password of its existing file. Whoever has had that file can log in, "+
+			"also an earlier holder of the name. %s", n.name, a.resetAdvice(n))
+	}
+}
+
+// warnIfCertificatesAreRequired says so if a password alone lets nobody in.
+func (a *adder) warnIfCertificatesAreRequired() {
+	members, err := request(a.session, func(ctx context.Context) (logins.Members, error) {
+		return logins.AskMembers(ctx, a.client.ActiveConnection())
+	})
+	if err != nil {
+		cmdline.Warn(a.cmd, "it is not known whether the members admit clients without a certificate: %v. \"%s\" "+
+			"checks the cluster.", err, shell.ToCluster(a.to.Flags, "status"))
+	}
+	if members.RequireCertificates() != remedy.Yes {
+		return
+	}
+	advice, holds := remedy.AdmitPasswords.For(members.Shape())
+	if holds == remedy.No {
+		advice = "Each client also needs a certificate from your own CA."
+	}
+	cmdline.Warn(a.cmd, "the members require a client certificate, so a password alone lets nobody in. %s", advice)
+}

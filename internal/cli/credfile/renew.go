@@ -1,0 +1,64 @@
+package credfile
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"maps"
+	"slices"
+
+	"holdfast/internal/cli/keyfile"
+)
+
+// Renewed returns the text of the file at path with the hosts, the scheme and the CA of cluster. All other fields stay,
+// also those that only other programs know. The error is ErrCurrent if no field would change.
+func Renewed(path string, cluster *File) ([]byte, error) {
+	text, err := keyfile.ReadText(path, maxBytes)
+	if err != nil {
+		return nil, err
+	}
+	var whole map[string]any
+	decoder := json.NewDecoder(bytes.NewReader(text))
+	decoder.UseNumber()
+	if err := decoder.Decode(&whole); err != nil {
+		return nil, explainJSON(text, err)
+	}
+	connection, _ := whole["connection"].(map[string]any)
+	grpc, _ := connection["grpc"].(map[string]any)
+	if grpc == nil {
+		return nil, errSpelling
+	}
+	before, err := encode(whole)
+	if err != nil {
+		return nil, err
+	}
+	wanted := cluster.document().Connection.GRPC
+	grpc["hosts"], grpc["scheme"] = wanted.Hosts, wanted.Scheme
+	if len(cluster.CA) > 0 {
+		certificate := map[string]any{}
+		old, _ := grpc["certificate"].(map[string]any)
+		maps.Copy(certificate, old)
+		certificate["certificate_base64"], certificate["name"] = wanted.Certificate.Base64, wanted.Certificate.Name
+		grpc["certificate"] = certificate
+	}
+	if text, err = encode(whole); err != nil {
+		return nil, err
+	}
+	// Reading ignores the case of names, so a field in another spelling could override a new one.
+	f, err := parse(text)
+	if err != nil {
+		return nil, err
+	}
+	if !slices.Equal(f.Addresses, cluster.Addresses) || f.TLS != cluster.TLS || !bytes.Equal(f.CA, cluster.CA) {
+		return nil, errSpelling
+	}
+	if bytes.Equal(text, before) {
+		return nil, ErrCurrent
+	}
+	return text, nil
+}
+
+// ErrCurrent says that a file needs no renewal.
+var ErrCurrent = errors.New("the file is current")
+
+var errSpelling = errors.New("the names of its fields must be in lower case")
