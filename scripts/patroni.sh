@@ -71,7 +71,7 @@ kube() { kubectl --kubeconfig=/dev/null --cache-dir=cache --server=https://127.0
 share() {
 	./holdfast user add root --no-password
 	./holdfast auth enable
-	./holdfast tenant add kube --certificate --out=kube --size=2Gi --rate=1Mi --leases=unlimited --watches=unlimited
+	./holdfast tenant add kube --certificate --out=kube --size=2Gi --rate=unlimited --leases=unlimited --watches=unlimited
 	./holdfast tenant add orders --certificate --out=orders
 	chown -R postgres orders
 	namespace=/orders/ login=", protocol: https, cacert: orders/ca.crt, cert: orders/orders.crt, key: orders/orders.key"

@@ -39,6 +39,7 @@ const (
 // machines maps the first line of a block to the machines that run it. Hidden commands run where the block before them ran.
 var machines = map[string][]string{
 	"# on 10.0.0.1":     {"10.0.0.1"},
+	"# on 10.0.0.9":     {"10.0.0.9"},
 	"# on each machine": {"10.0.0.1", "10.0.0.2", "10.0.0.3"},
 }
 
