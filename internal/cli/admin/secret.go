@@ -137,8 +137,8 @@ func (e secretEdit) command() *cobra.Command {
 				err = errors.Join(checkMembers(members, path, before, after), checkClients(members))
 			}
 			if err != nil {
-				return fmt.Errorf("%w\n%s is unchanged, because the edit may lock somebody out; --force skips this check",
-					err, path)
+				return fmt.Errorf("%w\n%s is unchanged, because the edit may lock somebody out; "+
+					"--force skips this check", err, path)
 			}
 			return e.warnOfUnchecked(cmd, to)
 		})

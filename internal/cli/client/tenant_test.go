@@ -299,7 +299,9 @@ func TestRemedyLiftLimit(t *testing.T) {
 	m := startShared(t)
 	value := strings.Repeat("v", 60_000)
 	m.root("tenant add ann --size=100000 --rate=unlimited").is(t, 0)
-	servertest.WaitFor(t, "the count", func() bool { return !strings.Contains(m.root("tenant list").stdout, "counting") })
+	servertest.WaitFor(t, "the count", func() bool {
+		return !strings.Contains(m.root("tenant list").stdout, "counting")
+	})
 	for _, line := range []string{"put /ann/a " + value, "del /ann/a", "put /ann/b " + value} {
 		m.root(line).is(t, 0)
 	}

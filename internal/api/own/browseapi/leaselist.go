@@ -77,8 +77,8 @@ type leaseSearch struct {
 func (q *leaseSearch) matches(key []byte) bool { return bytes.Contains(bytes.ToLower(key), q.text) }
 
 // find returns the matching leases, ordered by deadline. An ID lets its holder renew the lease, so a caller sees only
-// the IDs that Range would also show: those of keys that the caller may read. Whoever may read all keys sees all leases,
-// unless that is a tenant. But only its owner and root see the lease of a tenant, with or without keys.
+// the IDs that Range would also show: those of keys that the caller may read. Whoever may read all keys sees all
+// leases, unless that is a tenant. But only its owner and root see the lease of a tenant, with or without keys.
 func (q *leaseSearch) find() ([]lease.Lease, error) {
 	seesAll := q.Readable.Cover(command.Interval{Shape: command.From, Start: []byte{0}}) &&
 		!q.who.Users.IsConfined(q.who.ID.Name)

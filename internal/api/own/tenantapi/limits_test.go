@@ -325,7 +325,8 @@ func TestWatchesAtSeveralMembers(t *testing.T) {
 		isNear := func(warnings []*holdfastpb.TenantWarning) bool {
 			return len(warnings) == 1 && !warnings[0].Reached && strings.Contains(warnings[0].Text, "12 at all members")
 		}
-		if tenant := w.countedAt(w.login("ann", w.Members[2]))[0]; tenant.Usage.Watches != 6 || !isNear(tenant.Warnings) {
+		tenant := w.countedAt(w.login("ann", w.Members[2]))[0]
+		if tenant.Usage.Watches != 6 || !isNear(tenant.Warnings) {
 			t.Errorf("the list has %v", tenant)
 		}
 		time.Sleep(record.Interval + time.Second)
