@@ -97,6 +97,8 @@ func report(n *Node, r metric.Report) {
 	r.Counter("etcd_mvcc_delete_total", "Deletions that this member has applied and that found a key"+since, float64(totals.Deletes.Load()))
 	r.Counter("etcd_mvcc_range_total", "Ranges that this member has read, including those in transactions"+since, float64(totals.Ranges.Load()))
 	r.Counter("etcd_mvcc_txn_total", "Transactions that this member has applied or answered"+since, float64(totals.Txns.Load()))
+	r.Counter("holdfast_scanned_records_total",
+		"Records that reads of ranges have visited, including those of deleted keys.", float64(n.KV().Scanned()))
 }
 
 func (m *metrics) applied(a store.Applied) { m.appliedIndex.Set(float64(a.Position.Index)) }

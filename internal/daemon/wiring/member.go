@@ -136,6 +136,7 @@ type Sizes struct {
 	KeepLogBytes    int64         // bytes of log kept for members that lag
 	SpillBytes      int           // of a batch that is committed in the middle of a command
 	IndexSearches   int64         // searches for replaced versions before an index of keys is made
+	SkipRecords     int           // steps over deleted keys from which later scans seek instead
 	SnapshotTables  uint64        // size of the tables of an arriving snapshot
 	ArchiveInterval time.Duration // between two files of the archive
 	ArchiveFanIn    int           // how many of them are merged into one
@@ -441,7 +442,7 @@ func (m *Core) openMachine(db *store.DB, o machine.Options) (*machine.Machine, e
 	kv, err := mvcc.Open(db, mvcc.Options{
 		RowCacheBytes: orOff(c.CacheBytes), Budgets: m.budgets, StepChanges: int(c.CompactionBatchLimit),
 		IndexBytes: orOff(c.IndexBytes), IndexSearches: m.o.Sizes.IndexSearches, NoDictionaries: !c.Dictionaries,
-		SpillBytes: m.o.Sizes.SpillBytes,
+		SpillBytes: m.o.Sizes.SpillBytes, SkipRecords: m.o.Sizes.SkipRecords,
 	})
 	if err != nil {
 		return nil, err

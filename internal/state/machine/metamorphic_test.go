@@ -30,7 +30,8 @@ func runHistory(t *testing.T, entries [][]byte, seed uint64, local Local) (h his
 	fs := vfs.NewMem()
 	knobs := func() mvcc.Options {
 		return mvcc.Options{PendingRows: 1 + random.IntN(1000), RowCacheBytes: -1 + int64(random.IntN(2))*(1<<20),
-			SpillBytes: 64 << random.IntN(14), EventBytes: 1 << (5 + random.IntN(15)), IndexSearches: int64(random.IntN(2))}
+			SpillBytes: 64 << random.IntN(14), EventBytes: 1 << (5 + random.IntN(15)),
+			IndexSearches: int64(random.IntN(2)), SkipRecords: int(seed % 3)}
 	}
 	r := createHarness(t, fs, knobs(), Options{})
 	r.sequence = uint64(len(entries)) * 100

@@ -349,6 +349,7 @@ func TestModel(t *testing.T) {
 		random := rand.New(rand.NewPCG(seed, 1))
 		fs := vfs.NewMem()
 		mo := mvcc.Options{PendingRows: 1 + random.IntN(20), RowCacheBytes: -1 + int64(random.IntN(2))*(1<<20), IndexSearches: 1}
+		mo.SkipRecords = 1
 		r := createHarness(t, fs, mo, Options{})
 		m := newModel()
 		for step := range 400 {

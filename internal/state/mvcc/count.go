@@ -68,7 +68,7 @@ func (q *query) countByScan(from, to []byte, maxKeys int64) (keys int64, complet
 	if to == nil {
 		_, upper = bounds(allKeys)
 	}
-	q.scan.it.(storeCursor).SetBounds(lower, upper)
+	q.scan.setBounds(lower, upper)
 	q.segments.begin(from, q.rangeCounts.segmentKeys())
 	for ok := q.scan.first(); ok; ok = q.scan.next() {
 		if err := q.step(); err != nil {

@@ -65,13 +65,15 @@
 //	V9  The buffer of an answer is reused only after its receiver has said, by Recycle, that
 //	    nobody reads it any more.
 //	V10 Rows yield exactly the bytes that the answer would have if it were built, or an error.
+//	V11 A scan skips only keys that are not live at its revision. So no answer depends on which
+//	    empty spans a member remembers. skipper.go has the argument.
 //
 // Writing: the applier opens one Writer per batch (Begin), runs each command between BeginCommand
 // and EndCommand, fills the applied record (Fill), commits the batch and calls Publish.
 //
 // Reading: any goroutine may read at the same time, through Store.Range, a View or a RangeStream.
 // Readers share the row cache, the budget and rangeCounts. Their locks are held at most for copying
-// one row or the list of segments.
+// one row or the list of segments, or for a search of the latest creations and deletions.
 //
 // Compaction: one goroutine of each member deletes what a compaction made invisible ("local
 // deleting"). It first offers the work to Rewrite and then to Prune, which do all of it at once
@@ -86,6 +88,7 @@
 //	rowCache        latest rows, for reads and the applier    get-serializable, objects
 //	Prefetch        parallel reads before an expiry or replay kube-50k (p99 of writes)
 //	rangeCounts     the count of a range without a scan       count
+//	skipper         scans seek past deleted keys              deleted-keys
 //	countCache      the count of each later page of a list    pages
 //	scanSlots       scans leave processors to writes          put-beside-lists
 //	bufferPool      large answers reuse their memory          list (memory)

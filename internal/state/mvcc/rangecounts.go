@@ -22,7 +22,9 @@ import (
 // deltas, with their revisions. A delta is the creation or deletion of a key. They let a read at a slightly older
 // revision compute the count at that revision, and let the result of a scan be entered as of now.
 //
-// Its memory is bounded by maxSegments, maxDeltas and maxDeltaBytes, for any number of keys.
+// The same deltas keep the empty spans right, which let scans seek past deleted keys; see skipper.go.
+//
+// Its memory is bounded by maxSegments, maxEmptySpans, maxDeltas and maxDeltaBytes, for any number of keys.
 type rangeCounts struct {
 	spacing int64 // minimum number of keys between two boundaries of a scan
 	mu      struct {
@@ -30,6 +32,7 @@ type rangeCounts struct {
 		revision   ident.Revision // revision of the counts
 		keys       int64          // all live keys
 		segments   []segment      // in key order; each ends where the next begins
+		empty      emptySpans     // they have no live key at revision
 		deltas     []countDelta   // in revision order: all deltas above since
 		deltaBytes int            // total length of the keys in deltas
 		since      ident.Revision
@@ -55,7 +58,7 @@ const (
 	maxSegments      = 4096
 	maxDeltas        = 8192
 	maxDeltaBytes    = 1 << 20
-	maxBoundaryBytes = 1 << 10 // no segment begins at a longer key
+	maxBoundaryBytes = 1 << 10 // no segment begins at a longer key, and no empty span begins or ends at one
 )
 
 // newRangeCounts returns the rangeCounts of a store that has this number of live keys at rev.
@@ -70,6 +73,7 @@ func (t *rangeCounts) reset(keys int64, rev ident.Revision) {
 	m := &t.mu
 	m.segments, m.keys, m.revision = []segment{{keys: keys}}, keys, rev
 	m.deltas, m.deltaBytes, m.since = nil, 0, rev
+	m.empty = nil
 }
 
 // publish updates the cached counts with the key creations and deletions (deltas) of a batch, which leaves liveKeys
@@ -89,6 +93,9 @@ func (t *rangeCounts) publish(deltas []countDelta, complete bool, liveKeys int64
 		m.deltaBytes += len(u.key)
 		if s := &m.segments[t.find(u.key)]; s.keys != uncounted {
 			s.keys += u.by
+		}
+		if u.by > 0 {
+			m.empty.cut(u.key)
 		}
 		m.deltas = append(m.deltas, u)
 	}

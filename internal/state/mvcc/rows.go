@@ -93,7 +93,7 @@ func (x *Rows) Read(p []byte) (n int, err error) {
 	// One call is short unless filters skip many keys. So it does not queue for a slot at first.
 	throttle := &scanThrottle{slots: x.view.store.scanSlots, free: slotSteps}
 	defer throttle.release()
-	q := x.view.store.newQuery(x.ctx, x.r, &scan{it: storeCursor{it}, rev: x.rev}, readOptions{throttle: throttle})
+	q := x.view.store.newQuery(x.ctx, x.r, x.view.store.newScan(it, x.r.Interval, x.rev), readOptions{throttle: throttle})
 	q.backward = x.r.Order == command.OrderDescend
 	n, err = x.fill(q, p[:min(len(p), x.left)])
 	return n, cmp.Or(err, closeVersions(it))

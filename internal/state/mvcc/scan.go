@@ -6,6 +6,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/state/command"
 	"holdfast/internal/storage/store"
 )
 
@@ -23,6 +24,7 @@ type cursor interface {
 	Key() []byte
 	ValueLen() int // in the form in which it is stored, and without reading it
 	ValueAndErr() ([]byte, error)
+	Steps() int // see store.Steps
 	Error() error
 	Close() error
 }
@@ -39,6 +41,9 @@ func (c storeCursor) ValueLen() int {
 	return v.Len()
 }
 
+// Steps implements cursor.
+func (c storeCursor) Steps() int { return store.Steps(c.Iterator) }
+
 // scan iterates over the keys within the bounds of its cursor as they were at revision rev. It
 // yields one version per key and no tombstones.
 type scan struct {
@@ -50,15 +55,61 @@ type scan struct {
 	key     []byte // copy of the prefix that the scan moves away from
 	plain   []byte // the current row, if it is stored in packed form
 	failure error
+	skipper *skipper // nil if the scan steps over all deleted keys
+}
+
+// newScan returns a scan at rev, which must be published, of an iterator that openVersions has opened for iv.
+func (s *Store) newScan(it *pebble.Iterator, iv command.Interval, rev ident.Revision) *scan {
+	sc := &scan{it: storeCursor{it}, rev: rev}
+	if iv.Shape != command.Point {
+		lower, upper := bounds(iv)
+		sc.skipper = s.newSkipper(lower, upper, rev)
+	}
+	return sc
+}
+
+// setBounds gives other bounds to a scan of the store, which loses its position.
+func (s *scan) setBounds(lower, upper []byte) {
+	s.it.(storeCursor).SetBounds(lower, upper)
+	if s.skipper != nil {
+		s.skipper.lower, s.skipper.upper = lower, upper
+	}
 }
 
 // stepsBeforeSeek is how many versions a scan steps over before it seeks. A step costs a tenth of a seek.
 const stepsBeforeSeek = 4
 
-func (s *scan) first() bool { return s.skipInvisible(s.it.First()) }
+func (s *scan) first() bool { return s.skipInvisible(s.firstRecord()) }
 
-// next moves to the following key. NextPrefix of the cursor tries single steps before it seeks.
-func (s *scan) next() bool { return s.skipInvisible(s.it.NextPrefix()) }
+// next moves to the following key.
+func (s *scan) next() bool {
+	if s.skipper.watching() {
+		return s.skipInvisible(s.nextRecord())
+	}
+	return s.skipInvisible(s.it.NextPrefix())
+}
+
+// firstRecord moves the cursor to the newest version of the first key that is not known to be absent.
+func (s *scan) firstRecord() bool {
+	if k := s.skipper; k != nil {
+		if to := k.skip(s.it, k.lower, false); to != nil {
+			return s.it.SeekGE(to)
+		}
+	}
+	return s.it.First()
+}
+
+// nextRecord is firstRecord for the keys after the cursor's. NextPrefix tries single steps before it seeks.
+func (s *scan) nextRecord() bool {
+	if k := s.skipper; k.due() {
+		key := s.it.Key()
+		k.bound = append(append(k.bound[:0], key[:store.Split(key)]...), 0) // the prefix of the next possible key
+		if to := k.skip(s.it, k.bound, false); to != nil {
+			return s.it.SeekGE(to)
+		}
+	}
+	return s.it.NextPrefix()
+}
 
 // find moves to the version of prefix at rev, and reports whether the key existed then.
 func (s *scan) find(prefix []byte) bool {
@@ -72,7 +123,8 @@ func (s *scan) skipInvisible(valid bool) bool {
 	for valid {
 		prefix, rev, ok := splitVersionKey(s.it.Key())
 		if !ok {
-			return s.fail(corrupt("a key of the versions has no revision: %x", s.it.Key()))
+			valid = s.fail(corrupt("a key of the versions has no revision: %x", s.it.Key()))
+			break // the run must end on every path
 		}
 		if rev > s.rev {
 			valid = s.older(prefix)
@@ -80,11 +132,14 @@ func (s *scan) skipInvisible(valid bool) bool {
 		}
 		s.prefix, s.mod = prefix, rev
 		if s.it.ValueLen() != tombstoneLen {
-			return true
+			break
 		}
-		valid = s.it.NextPrefix()
+		valid = s.nextRecord()
 	}
-	return false
+	if s.skipper.watching() {
+		s.skipper.endRun(s, valid, false)
+	}
+	return valid
 }
 
 // older skips the versions of the current key (prefix) that are newer than s.rev, which may lead to the next key. It
@@ -105,13 +160,41 @@ func (s *scan) older(prefix []byte) bool {
 }
 
 // last moves to the last key, and prev to the key before the current one.
-func (s *scan) last() bool { return s.skipInvisibleBack(s.it.Last()) }
-func (s *scan) prev() bool { return s.skipInvisibleBack(s.it.SeekLT(s.prefix)) }
+func (s *scan) last() bool { return s.skipInvisibleBack(s.lastRecord()) }
+func (s *scan) prev() bool { return s.skipInvisibleBack(s.prevRecord()) }
+
+// lastRecord moves the cursor to the oldest version of the last key that is not known to be absent.
+func (s *scan) lastRecord() bool {
+	if k := s.skipper; k != nil {
+		if to := k.skip(s.it, k.upper, true); to != nil {
+			return s.it.SeekLT(to)
+		}
+	}
+	return s.it.Last()
+}
+
+// prevRecord is lastRecord for the keys before the current one.
+func (s *scan) prevRecord() bool {
+	if k := s.skipper; k.due() {
+		if to := k.skip(s.it, s.prefix, true); to != nil {
+			return s.it.SeekLT(to)
+		}
+	}
+	return s.it.SeekLT(s.prefix)
+}
 
 // skipInvisibleBack moves backwards to the first key that existed at s.rev, onto its version at that revision, and
 // reports whether there is one. valid says whether the iterator is on a record now. That is a key's oldest version,
 // because versions sort newest first.
 func (s *scan) skipInvisibleBack(valid bool) bool {
+	found := s.findVisibleBack(valid)
+	if s.skipper != nil {
+		s.skipper.endRun(s, found, true)
+	}
+	return found
+}
+
+func (s *scan) findVisibleBack(valid bool) bool {
 	for valid {
 		prefix, rev, ok := splitVersionKey(s.it.Key())
 		if !ok {
@@ -129,7 +212,7 @@ func (s *scan) skipInvisibleBack(valid bool) bool {
 				return true
 			}
 		}
-		valid = s.it.SeekLT(s.prefix)
+		valid = s.prevRecord()
 	}
 	return false
 }

@@ -3,8 +3,6 @@ package mvcc
 import (
 	"cmp"
 
-	"github.com/cockroachdb/pebble/v2"
-
 	"holdfast/internal/state/command"
 	"holdfast/internal/storage/store"
 )
@@ -16,12 +14,18 @@ func (s *Store) ScanSize(iv command.Interval, enough func(records, bytes int) bo
 		return 0, 0, err
 	}
 	defer s.db.Leave()
+	rev := s.Revision()
 	opened, err := openVersions(s.db, iv)
 	if err != nil {
 		return 0, 0, err
 	}
 	it := storeCursor{opened}
-	for ok := it.First(); ok; ok = it.NextPrefix() {
+	// This scan skips every known span, however small. It remembers none, because it does not look for live keys.
+	sc := s.newScan(opened, iv, rev)
+	if sc.skipper != nil {
+		sc.skipper.worthwhile = 0
+	}
+	for ok := sc.firstRecord(); ok; ok = sc.nextRecord() {
 		records++
 		if stored := it.ValueLen(); enough(records, bytes+stored) {
 			bytes += stored // a large value is never fetched
@@ -34,6 +38,6 @@ func (s *Store) ScanSize(iv command.Interval, enough func(records, bytes int) bo
 		bytes += unpackedLen(row)
 	}
 	// Pebble hides the records that a sweep has deleted, but steps over them until it has merged their tables.
-	records = max(records, it.Stats().ForwardStepCount[pebble.InternalIterCall])
+	records = max(records, it.Steps())
 	return records, bytes, cmp.Or(store.WrapRead("read the value of a key", err), closeVersions(it))
 }

@@ -39,6 +39,7 @@ const (
 	DefaultSpillBytes        = 16 << 20
 	DefaultStepChanges       = 1000
 	DefaultSegmentKeys       = 1024
+	DefaultSkipRecords       = 64
 	DefaultRewriteVersions   = 10_000
 	DefaultIndexBytes        = 512 << 20
 	DefaultIndexSearches     = 1 << 15
@@ -53,6 +54,7 @@ type Options struct {
 	SpillBytes      int   // size at which a batch is committed in the middle of a command
 	StepChanges     int   // changes of the history that one CompactStep processes
 	SegmentKeys     int64 // minimum number of keys between two boundaries of a counting scan
+	SkipRecords     int   // steps between two live keys from which later scans seek instead
 	RewriteVersions int64 // minimum number of versions for Rewrite and Prune
 	IndexBytes      int64 // maximum size of the index of keys; negative for no index
 	IndexSearches   int64 // minimum number of table searches before an index of keys is made
@@ -124,6 +126,7 @@ type Counts struct {
 func Open(db *store.DB, o Options) (*Store, error) {
 	o.RowCacheBytes = cmp.Or(o.RowCacheBytes, DefaultRowCacheBytes)
 	o.SegmentKeys = cmp.Or(o.SegmentKeys, DefaultSegmentKeys)
+	o.SkipRecords = cmp.Or(o.SkipRecords, DefaultSkipRecords)
 	o.RewriteVersions = cmp.Or(o.RewriteVersions, DefaultRewriteVersions)
 	o.IndexBytes = cmp.Or(o.IndexBytes, DefaultIndexBytes)
 	o.IndexSearches = cmp.Or(o.IndexSearches, DefaultIndexSearches)
@@ -250,7 +253,7 @@ func (s *Store) CachedRange(r *command.Range) (Answer, bool) {
 // read answers r at revision rev from the iterator it, and closes it. head is the revision for the response header. A
 // single small row takes a fast path; everything else runs as a query.
 func (s *Store) read(ctx context.Context, r command.Range, it *pebble.Iterator, rev, head ident.Revision, how readOptions) (a Answer, err error) {
-	sc := &scan{it: storeCursor{it}, rev: rev}
+	sc := s.newScan(it, r.Interval, rev)
 	needsQuery := true
 	if how.pointRead(&r) {
 		a, needsQuery, err = s.readPoint(&r, sc, rev, head)

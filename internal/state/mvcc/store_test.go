@@ -20,8 +20,9 @@ var knobs = []struct {
 	{"fine tally", Options{StepChanges: 3, SegmentKeys: 2}},
 	{"no cache", Options{RowCacheBytes: -1, StepChanges: 1, SegmentKeys: 1}},
 	{"index of keys", Options{RowCacheBytes: -1, StepChanges: 3, IndexSearches: 1}},
+	{"skipping", Options{StepChanges: 3, SkipRecords: 1, SegmentKeys: 2}},
 	{"tiny cache", Options{RowCacheBytes: 1, StepChanges: 7}},
-	{"blind", Options{PendingRows: 2, EventBytes: 400, SpillBytes: 1, StepChanges: 2}},
+	{"blind", Options{PendingRows: 2, EventBytes: 400, SpillBytes: 1, StepChanges: 2, SkipRecords: 1}},
 }
 
 // The store and the model agree under the same random operations: batches of several commands,

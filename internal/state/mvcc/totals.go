@@ -15,5 +15,8 @@ type Totals struct {
 // Totals returns a pointer to the store's counters, not a copy.
 func (s *Store) Totals() *Totals { return &s.totals }
 
+// Scanned returns how many records the reads of ranges have visited, those of deleted keys included.
+func (s *Store) Scanned() int64 { return s.db.Scanned() }
+
 // Totals returns the counters of the store.
 func (w *Writer) Totals() *Totals { return &w.store.totals }

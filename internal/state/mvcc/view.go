@@ -196,7 +196,7 @@ func (v *View) each(ctx context.Context, iv command.Interval, rev ident.Revision
 		return err
 	}
 	defer it.Close()
-	return visitRows(ctx, &scan{it: storeCursor{it}, rev: rev}, read, visit)
+	return visitRows(ctx, v.store.newScan(it, iv, rev), read, visit)
 }
 
 // readRow returns the current row of a scan. It is copyRow or Store.head.

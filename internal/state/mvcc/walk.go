@@ -33,6 +33,8 @@ func (v *View) Walk(ctx context.Context, iv command.Interval, rev ident.Revision
 		return nil, err
 	}
 	w := &Walk{ctx: ctx, view: v, interval: iv, scan: scan{rev: rev}, throttle: scanThrottle{slots: v.store.scanSlots}}
+	lower, upper := bounds(iv)
+	w.scan.skipper = v.store.newSkipper(lower, upper, rev)
 	return w, w.open()
 }
 

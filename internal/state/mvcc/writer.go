@@ -564,9 +564,15 @@ func (w *Writer) find(key []byte) (found Row, ok bool) {
 	return found, ok
 }
 
-// scan returns a scan of the batch and the store below it at revision rev. The caller closes its cursor.
+// scan returns a scan of the batch and the store below it at revision rev. The caller closes its cursor, and
+// does not write before that.
 func (w *Writer) scan(lower, upper []byte, rev ident.Revision) *scan {
-	return &scan{it: batchCursor{w.batch.Iter(lower, upper)}, rev: rev}
+	s := &scan{it: batchCursor{w.batch.Iter(lower, upper)}, rev: rev}
+	if !w.overflowed { // otherwise w no longer knows which keys it has created
+		s.skipper = w.store.newSkipper(lower, upper, min(rev, w.base))
+		s.skipper.own = w.deltas
+	}
+	return s
 }
 
 // batchCursor is the cursor over a batch and the store below it.

@@ -111,6 +111,9 @@ func (it *Iter) ValueLen() int {
 	return value.Len()
 }
 
+// Steps is store.Steps. The records of the batch do not count.
+func (it *Iter) Steps() int { return store.Steps(it.store) }
+
 // First moves to the first record and reports whether there is one.
 func (it *Iter) First() bool {
 	it.begin(false)

@@ -75,6 +75,7 @@ type DB struct {
 	useBlobs sync.Once
 	closed   sync.Once
 	closeErr error
+	scanned  atomic.Int64                    // all steps and seeks of scans
 	skipped  atomic.Int64                    // wasted steps of scans; see NoteScan
 	untidy   atomic.Pointer[pebble.KeyRange] // what Tidy merges next
 

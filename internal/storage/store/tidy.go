@@ -17,11 +17,22 @@ const (
 	tidySkipped      = 1 << 21
 )
 
+// Steps returns how many records an iterator has stepped over since NoteScan, with the marks that it does not show.
+func Steps(it *pebble.Iterator) int {
+	s := it.Stats()
+	return s.ForwardStepCount[pebble.InternalIterCall] + s.ReverseStepCount[pebble.InternalIterCall]
+}
+
+// Scanned returns the steps and seeks of all iterators that NoteScan has seen.
+func (db *DB) Scanned() int64 { return db.scanned.Load() }
+
 // NoteScan counts the deleted records that an iterator has stepped over since the last call. bounds returns its range.
 func (db *DB) NoteScan(it *pebble.Iterator, bounds func() (lower, upper []byte)) {
 	s := it.Stats()
 	it.ResetStats()
 	steps := func(kind pebble.IteratorStatsKind) int { return s.ForwardStepCount[kind] + s.ReverseStepCount[kind] }
+	seeks := s.ForwardSeekCount[pebble.InternalIterCall] + s.ReverseSeekCount[pebble.InternalIterCall]
+	db.scanned.Add(int64(steps(pebble.InternalIterCall) + seeks))
 	skipped := steps(pebble.InternalIterCall) - skippedPerResult*steps(pebble.InterfaceCall)
 	if skipped < minSkipped || db.skipped.Add(int64(skipped)) < tidySkipped {
 		return

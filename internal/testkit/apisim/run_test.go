@@ -93,6 +93,7 @@ func newRun(t *testing.T, seed uint64) *run {
 		// Snapshots need real files. Package membertest can stall any file system but vfs.Default.
 		m.FS, m.Config.DataDir = errorfs.Wrap(vfs.Default, errorfs.Any()), filepath.Join(r.dir, m.Name)
 		m.Options.Sizes.SpillBytes = 200
+		m.Options.Sizes.SkipRecords = i % 3 // the members skip different keys, and must still agree
 		m.Options.Env.Spilled = func() { time.Sleep(20 * time.Millisecond) }
 		m.Options.Env.BeforeApply = func() { time.Sleep(time.Until(time.Unix(0, r.faults.applyAt[i].Load()))) }
 		pause := backoff.Config{BaseDelay: 200 * time.Millisecond, Multiplier: 1, MaxDelay: time.Second}

@@ -214,7 +214,7 @@ func (w *World) sizes() wiring.Sizes {
 		return w.o.Sizes
 	}
 	sizes := wiring.Sizes{SegmentBytes: 16 << 10, MemTableBytes: 1 << 20, FlushLogBytes: 24 << 10,
-		FlushLogEntries: 150, KeepLogBytes: 48 << 10, IndexSearches: 1,
+		FlushLogEntries: 150, KeepLogBytes: 48 << 10, IndexSearches: 1, SkipRecords: 1,
 		ArchiveInterval: 200 * time.Millisecond, ArchiveFanIn: 4}
 	if w.o.Reclaims {
 		sizes.LevelBytes = reclaimLevelBytes
