@@ -118,6 +118,18 @@ var (
 		{"queue in use", fromIndex, 1, churning("/queue/c/", firstOfQueue)},
 		{"lease in use", fromIndex, 1, churning("/queue/d/", (*dataset).leaseKeys)},
 	}
+	// deletedWorkloads read prefixes with many deleted keys. The first read of each has a step of its own.
+	deletedWorkloads = []workload{
+		{"grant", 0, 1, (*dataset).grant},
+		{"consume", 0, 1, func(d *dataset) error {
+			return errors.Join(d.put("/queue/a/", d.keys/4, 0), d.remove("/queue/a/"), d.put("/queue/b/", 10, 0),
+				d.put("/lock/", d.keys/4, 0), d.remove("/lock/"))
+		}},
+		{"first of a queue, once", fromIndex, 1, firstOfQueue},
+		{"first of a queue", usual, often, firstOfQueue},
+		{"lock, once", fromIndex, 1, (*dataset).lock},
+		{"lock", usual, often, (*dataset).lock},
+	}
 	rewriteWorkloads = []workload{
 		{"watch", 0, 1, (*dataset).watchPrevious},
 		{"load", 0, 3, (*dataset).rewrite},
@@ -149,6 +161,7 @@ func costRows() []row {
 	add("watched", watchedWorkloads, 1, 200)
 	add("other", otherWorkloads, 1, 1000)
 	add("churn", churnWorkloads, 1, 1000)
+	add("deleted", deletedWorkloads, 10, 100)
 	add("rewrite", rewriteWorkloads, 4, 500)
 	return all
 }
@@ -334,6 +347,16 @@ func (d *dataset) lockAndElect() error {
 	won, err3 := elections.Campaign(d.ctx, &v3electionpb.CampaignRequest{Name: []byte("election"), Lease: costLease})
 	_, err4 := elections.Resign(d.ctx, &v3electionpb.ResignRequest{Leader: won.GetLeader()})
 	return errors.Join(err, err2, err3, err4)
+}
+
+// lock takes and releases a lock.
+func (d *dataset) lock() error {
+	locks := v3lockpb.NewLockClient(d.grpc)
+	lock, err := locks.Lock(d.ctx, &v3lockpb.LockRequest{Name: []byte("/lock"), Lease: costLease})
+	if err == nil {
+		_, err = locks.Unlock(d.ctx, &v3lockpb.UnlockRequest{Key: lock.Key})
+	}
+	return err
 }
 
 // replay has one watcher read the history of a quarter of the keys.

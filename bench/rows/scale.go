@@ -19,6 +19,7 @@ type scale struct {
 	Settle     time.Duration `json:"settleNanoseconds"`  // time limit for background work
 
 	Megabytes int `json:"megabytes"` // of values in the rows cost-*
+	Uses      int `json:"uses"`      // of one lock or queue in the row deleted-keys
 
 	Watchers int           `json:"watchers"`           // watchers of one key
 	Fans     int           `json:"fans"`               // puts to that key
@@ -48,7 +49,7 @@ type scale struct {
 var (
 	fullScale = scale{
 		Operations: 100_000, Single: 5_000, Preload: 100_000, List: 10_000, Lists: 500, Keys: 1_000_000, Many: 10_000_000, Loading: 20 * time.Minute, Overwrites: 500_000, Paced: 20 * time.Second,
-		Reading: time.Minute, Settle: time.Minute, Megabytes: 200,
+		Reading: time.Minute, Settle: time.Minute, Megabytes: 200, Uses: 200_000,
 		Watchers: 1000, Fans: 500, Own: 10_000, Behind: 100_000, Laggards: 10, Leases: 100_000, Horizon: time.Minute,
 		Cluster: 15 * time.Minute, Compaction: 5 * time.Minute, ClusterPart: 1, RealPods: 30_000, Timeline: 30 * time.Second, Fault: 15 * time.Second,
 		Pairs: 9, Kills: 100, Stops: 10,
@@ -56,7 +57,7 @@ var (
 	}
 	shortScale = scale{
 		Operations: 16_000, Single: 500, Preload: 10_000, List: 10_000, Lists: 16, Keys: 50_000, Many: 100_000, Loading: time.Minute, Overwrites: 20_000, Paced: 2 * time.Second,
-		Reading: 2 * time.Second, Settle: 3 * time.Second, Megabytes: 50,
+		Reading: 2 * time.Second, Settle: 3 * time.Second, Megabytes: 50, Uses: 10_000,
 		Watchers: 1000, Fans: 50, Own: 2000, Behind: 20_000, Laggards: 5, Leases: 2000, Horizon: 4 * time.Second,
 		Cluster: time.Minute, Compaction: 20 * time.Second, FewPods: true, ClusterPart: 1, RealPods: 5_000, Timeline: 30 * time.Second, Fault: 15 * time.Second,
 		Pairs: 9, Kills: 10, Stops: 5,

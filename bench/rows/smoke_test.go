@@ -31,6 +31,7 @@ var smokeScale = scale{Operations: 400, Single: 20, Preload: 100, List: 200, Lis
 	Overwrites: 300, Paced: 200 * time.Millisecond, Reading: 100 * time.Millisecond, Settle: 100 * time.Millisecond,
 	Watchers: 150, Fans: 5, Own: 150, Behind: 450, Laggards: 2, Leases: 100, Horizon: 8 * time.Second,
 	Cluster: 2 * time.Second, Compaction: 400 * time.Millisecond, FewPods: true, ClusterPart: 50, RealPods: 40, Timeline: 1500 * time.Millisecond, Fault: 4 * time.Second,
+	Uses:      40,
 	Megabytes: 1, Pairs: 1, Kills: 1, Stops: 1, Careless: carelessScale{Keys: 1000, Bytes: 100_000, Guessers: 2, Lasting: 100 * time.Millisecond}}
 
 // smokeRows is the number of rows that run at the same time. They mostly wait.
