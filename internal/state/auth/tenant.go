@@ -120,11 +120,12 @@ func (s *Store) AddTenant(c *command.TenantChange) (Addition, error) {
 func (s *Snapshot) planTenant(c *command.TenantChange) (*Tenant, Addition, error) {
 	if !s.enabled {
 		return nil, 0, fmt.Errorf("%w: authentication is off, so the cluster cannot tell its users apart; "+
-			"operations/tenants.md in the manual has the steps, with \"holdfast auth enable\"", ErrTenantRefused)
+			"add the user root and run \"holdfast auth enable\" first", ErrTenantRefused)
 	}
 	if t := s.tenants[c.Name]; t != nil {
 		if len(c.Prefix) > 0 && !bytes.Equal(c.Prefix, t.Prefix) {
-			return nil, 0, fmt.Errorf("%w: %q has the prefix %q", ErrTenantExists, t.Name, t.Prefix)
+			return nil, 0, fmt.Errorf("%w: %q has the prefix %q; to change that, remove the tenant and add it again",
+				ErrTenantExists, t.Name, t.Prefix)
 		}
 		return t, TenantExisted, s.checkRole(t)
 	}
@@ -170,7 +171,7 @@ func (s *Snapshot) checkRole(t *Tenant) error {
 	}
 	if other := s.otherUserOfRole(t.Name); other != "" && !s.roleCovers(t) {
 		return fmt.Errorf("%w: the user %q has the role %q, and would get access to the prefix; "+
-			"choose another name", ErrTenantRefused, other, t.Name)
+			"revoke that role, or choose another name", ErrTenantRefused, other, t.Name)
 	}
 	if u := s.users[t.Name]; u != nil && u.HasRole(t.Name) {
 		return nil
@@ -178,7 +179,7 @@ func (s *Snapshot) checkRole(t *Tenant) error {
 	prefix := command.Spans{}.Add(t.Keys())
 	if slices.ContainsFunc(role.Permissions, func(p command.Permission) bool { return !prefix.Cover(p.Interval) }) {
 		return fmt.Errorf("%w: the role %q exists, and permits keys outside the prefix; "+
-			"choose another name", ErrTenantRefused, t.Name)
+			"delete that role, or choose another name", ErrTenantRefused, t.Name)
 	}
 	return nil
 }

@@ -22,6 +22,7 @@ import (
 	"holdfast/internal/cli/cmdline"
 	"holdfast/internal/cli/connect"
 	"holdfast/internal/cli/output"
+	"holdfast/internal/feature/diagnose/remedy"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/state/command"
 )
@@ -82,7 +83,8 @@ func request[T any](s *session, send func(context.Context) (T, error)) (response
 		Hint: s.to.Hint(err, s.to.Spec.Endpoints, s.to.Timeout)}
 	if status.Code(err) == codes.Unimplemented {
 		failure.Hint = "The server has no tenants: it is an etcd, a proxy or an earlier release. " +
-			"Upgrade all members, run \"holdfast upgrade finish\", and point --endpoints at them."
+			"Point --endpoints at members that have finished the upgrade: see " +
+			remedy.InManual("operations/upgrade.md") + "."
 	}
 	return response, failure
 }
