@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -15,6 +16,7 @@ import (
 	"holdfast/internal/feature/recovery/archive"
 	"holdfast/internal/feature/recovery/restore"
 	"holdfast/internal/lib/crypt"
+	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/shell"
 	"holdfast/internal/state/machine"
 	"holdfast/internal/state/mvcc"
@@ -236,6 +238,22 @@ func restoreSnapshot(cmd *cobra.Command, o restore.Options) error {
 // maxOrphans is how many leases without a recorded TTL a restore names.
 const maxOrphans = 10
 
+// adviseAfterRecovery says how to restore a revision of a cluster that "holdfast recover" has raised since. The default
+// cannot follow the clock as a recovery does, because members that restore separately must agree.
+func adviseAfterRecovery(restored ident.Revision, defaultBump int64, now time.Time) string {
+	const (
+		condition = "If \"holdfast recover\" has run since this state was saved, clients know far higher revisions: "
+		restart   = "If in doubt, restart the clients that watch."
+	)
+	bump, ok := archive.BumpAboveClock(restored, now)
+	if !ok {
+		return condition + "the clock of this machine cannot be right, so set it, and restore again to learn the " +
+			"--bump-revision that leads above them. " + restart
+	}
+	return fmt.Sprintf("%sthen restore again with --bump-revision=%d, and give all members that same number. %s",
+		condition, max(bump, defaultBump), restart)
+}
+
 // runRestore calls do, and prints what the new data directory contains.
 func runRestore(cmd *cobra.Command, o restore.Options, do func(*terminal.Progress) (restore.Result, error)) error {
 	stderr := cmd.ErrOrStderr()
@@ -259,6 +277,9 @@ func runRestore(cmd *cobra.Command, o restore.Options, do func(*terminal.Progres
 	if o.BumpRevision > 0 && o.Timeline == "" && !cmd.Flags().Changed("bump-revision") {
 		printf("%s cannot show which revisions clients have seen since. If an earlier restore of it has served clients, they know revisions above %d: "+
 			"then restore again with --bump-revision=%d, or a billion more for each further restore.", o.From, r.Revision, o.BumpRevision+safeBump)
+	}
+	if o.BumpRevision > 0 && !cmd.Flags().Changed("bump-revision") {
+		printf("%s", adviseAfterRecovery(r.Revision-ident.Revision(o.BumpRevision), o.BumpRevision, time.Now()))
 	}
 	for i, orphan := range r.Orphans {
 		if i == maxOrphans {

@@ -9,6 +9,7 @@ import (
 
 	"holdfast/internal/cluster/quorum"
 	"holdfast/internal/cluster/survey"
+	"holdfast/internal/feature/recovery/archive"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/machine"
 	"holdfast/internal/state/member"
@@ -149,7 +150,7 @@ func TestRevisionFollowsClock(t *testing.T) {
 			}
 			f.Now = f.Now.Add(time.Second)
 			second := f.newRevision()
-			if second < first+revisionsPerSecond {
+			if second < first+archive.RevisionsPerSecond {
 				t.Fatalf("%v: after %d recoveries, two survivors get %d and %d",
 					f.Now, len(f.Directory.Recoveries), first, second)
 			}
@@ -197,7 +198,7 @@ func TestRevisionAtStart(t *testing.T) {
 	f.Now = time.Date(2027, 6, 1, 0, 0, 0, 0, time.UTC)
 	planned := f.newRevision()
 	for later, want := range map[time.Time]ident.Revision{
-		f.Now.Add(time.Minute):   planned + 60*revisionsPerSecond,
+		f.Now.Add(time.Minute):   planned + 60*archive.RevisionsPerSecond,
 		f.Now.Add(-time.Minute):  planned,
 		f.Now.AddDate(100, 0, 0): planned,
 	} {
