@@ -31,7 +31,7 @@ func TestAdvise(t *testing.T) {
 // is full or the files belong to another user.
 func TestAdviseAboutTheSystem(t *testing.T) {
 	for errno, want := range map[syscall.Errno]string{
-		syscall.ENOSPC: "free on that disk", syscall.EDQUOT: "free on that disk",
+		syscall.ENOSPC: "free on that disk", syscall.EDQUOT: "free within that quota",
 		syscall.EACCES: "user", syscall.EMFILE: "limit",
 	} {
 		err := withAdvice(fmt.Errorf("open the store d/store-1: %w", &os.PathError{Op: "open", Path: "d/store-1/LOCK", Err: errno}))

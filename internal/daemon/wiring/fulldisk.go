@@ -28,6 +28,10 @@ func (m *Core) explainFullDisk(err error) error {
 	if need := m.roomToRun(); need > 0 { // it is unknown until the data directory is open
 		room = "at least " + shell.Size(int64(need+need/10)) // the printed size may be rounded down
 	}
+	if errors.Is(err, syscall.EDQUOT) { // the disk itself may have plenty of space
+		return fmt.Errorf("%w; nothing is lost: a quota of the file system limits the data directory or its user; "+
+			"make %s free within that quota or raise it, and start the member again", err, room)
+	}
 	return fmt.Errorf("%w; nothing is lost: make %s free on that disk, and start the member again", err, room)
 }
 
