@@ -51,21 +51,19 @@ func testStatusOfSites(t *testing.T) {
 
 // A survivor keeps its old files, so its disk may have no room for the new copy.
 func TestStatusNamesFullDiskOfSurvivor(t *testing.T) {
-	const reserve = 256 << 20
-	for name, free := range map[string]uint64{"below the reserve": noRoom, "too little above it": reserve + 1} {
-		membertest.RunVirtual(t, name, func(t *testing.T) {
-			c := startSites(t, 1, 2)
-			survivor, full := c.second[0], c.second[1]
-			c.end(c.main...)
-			c.recoverAt(survivor)
-			c.end(full)
-			full.FS = &gaugedDisk{FS: full.FS}
-			setRoom(free, full)
-			c.launch(full)
-			c.shows(survivor, "ID:one-copy", full.PeerAddress+" is too full for the data")
-			setRoom(ampleRoom, full)
-			c.serve(full)
-			c.roles(c.second, nil)
-		})
-	}
+	membertest.Virtual(t, func(t *testing.T) {
+		c := startSites(t, 1, 2)
+		survivor, full := c.second[0], c.second[1]
+		c.end(c.main...)
+		c.recoverAt(survivor)
+		c.end(full)
+		full.FS = &gaugedDisk{FS: full.FS}
+		setRoom(noRoom, full)
+		c.launch(full)
+		c.shows(survivor, "ID:one-copy", full.PeerAddress+" is too full for the data",
+			"removed/ in the data directory takes")
+		setRoom(ampleRoom, full)
+		c.serve(full)
+		c.roles(c.second, nil)
+	})
 }

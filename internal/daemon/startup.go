@@ -88,7 +88,7 @@ func (s *startup) describe() string {
 	switch {
 	case status.Leader == 0:
 		return "no leader is known: a majority of the members must be running and able to reach each other"
-	case status.Applied == 0:
+	case status.Applied == 0 || n.Keyless():
 		return fmt.Sprintf("waiting for the leader, member %v, to send the cluster's data", status.Leader)
 	case status.Applied < status.Index:
 		return fmt.Sprintf("applying the log: %d of %d entries", status.Applied, status.Index)
@@ -113,7 +113,7 @@ func (s *startup) checkStuck() error {
 		status := n.Status()
 		a, arriving := n.Snapshots.Progress()
 		now.applied, now.snapshotBytes = status.Applied, a.Bytes
-		working = status.Applied < status.Index && !arriving && status.Applied > 0
+		working = status.Applied < status.Index && !arriving && status.Applied > 0 && !n.Keyless()
 	}
 	if now != s.mu.seen || !working || s.mu.since.IsZero() {
 		s.mu.seen, s.mu.since = now, time.Now()

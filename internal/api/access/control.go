@@ -38,6 +38,8 @@ type Node interface {
 	// Corrupt reports whether the member refuses reads and writes, because its state is known to be
 	// wrong or no majority agrees on a state. It is called for each request and must be cheap.
 	Corrupt() bool
+	// Refusal returns the error for a call that is refused for that reason.
+	Refusal() error
 }
 
 // Options are the settings of a Control, and the parts of the member that it uses.

@@ -12,7 +12,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	"holdfast/internal/api/rpcerror"
-	"holdfast/internal/cluster/node"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/listener"
@@ -53,7 +52,7 @@ func (c *Control) CheckWithoutQuorum(ctx context.Context, name, password string)
 		return errLoginPossible
 	}
 	if c.node.Corrupt() {
-		return rpcerror.Status(node.ErrCorrupt) // its users may be wrong too
+		return rpcerror.Status(c.node.Refusal()) // its users may be wrong too
 	}
 	users := c.node.Auth().Snapshot()
 	var root *auth.User

@@ -33,6 +33,7 @@ func (n *cutOffNode) Status() node.Status {
 	return node.Status{Leader: ident.MemberID(n.leader.Load()), Learner: n.learner}
 }
 func (n *cutOffNode) Auth() *auth.Store                   { return n.users }
+func (n *cutOffNode) Refusal() error                      { return node.ErrCorrupt }
 func (n *cutOffNode) Corrupt() bool                       { return n.corrupt }
 func (n *cutOffNode) ReadIndex(ctx context.Context) error { return n.readIndex(ctx) }
 

@@ -45,6 +45,7 @@ type Node interface {
 	KV() *mvcc.Store
 	Watch() *watch.Hub
 	CorruptNotify() <-chan struct{}
+	Refusal() error
 }
 
 // Service serves Lock and Election for one member. Its methods take encoded requests, and their errors are gRPC
@@ -176,7 +177,7 @@ func (f *keyWatcher) next() ([]*mvccpb.Event, error) {
 		case <-f.s.Stopping:
 			return nil, node.ErrStopped
 		case <-f.s.Node.CorruptNotify():
-			return nil, node.ErrCorrupt
+			return nil, f.s.Node.Refusal()
 		case <-f.ctx.Done():
 			return nil, f.ctx.Err()
 		}

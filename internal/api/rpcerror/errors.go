@@ -110,7 +110,7 @@ func Status(err error) error {
 		return status.FromContextError(context.Canceled).Err()
 	case errors.Is(err, context.DeadlineExceeded):
 		return status.FromContextError(context.DeadlineExceeded).Err()
-	case errors.Is(err, store.ErrReplaced):
+	case errors.Is(err, store.ErrReplaced), errors.Is(err, node.ErrKeyless):
 		return status.Error(codes.Unavailable, err.Error())
 	case errors.Is(err, auth.ErrTenantNotFound):
 		return status.Error(codes.NotFound, err.Error())

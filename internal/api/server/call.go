@@ -258,7 +258,7 @@ func (s *Server) admit(ctx context.Context, m *method, versions *clientVersions)
 		return rpctypes.ErrGRPCNotSupportedForLearner
 	}
 	if m.State && s.refusesData() {
-		return rpctypes.ErrGRPCCorrupt
+		return s.dataRefusal()
 	}
 	version := "unknown"
 	if v := metadata.ValueFromIncomingContext(ctx, rpctypes.MetadataClientAPIVersionKey); len(v) > 0 {

@@ -226,7 +226,7 @@ func (o *streamMonitor) run() {
 		case <-o.fewer:
 		case <-ticker.C:
 			changed = o.moveStreams()
-			if state, _ := o.s.Verdict(); state.Fault != health.DiskFull || !state.Has(health.MovesClients) {
+			if state, _ := o.s.Verdict(); !state.Fault.OfSpace() || !state.Has(health.MovesClients) {
 				hadRoom = time.Now()
 			} else {
 				o.endForFullDisk(hadRoom)
@@ -240,7 +240,7 @@ func (o *streamMonitor) run() {
 			o.end(rpctypes.ErrGRPCStopped, nil)
 			o.forgetWaiters()
 		case <-o.s.node.CorruptNotify():
-			o.end(rpctypes.ErrGRPCCorrupt, nil)
+			o.end(o.s.dataRefusal(), nil)
 			o.forgetWaiters()
 		}
 	}

@@ -177,6 +177,8 @@ func (f *fakeNode) Corrupt() bool {
 	}
 }
 
+func (f *fakeNode) Refusal() error { return node.ErrCorrupt }
+
 func (f *fakeNode) CorruptNotify() <-chan struct{} { return f.refusing }
 
 func (f *fakeNode) Quarantine() string {

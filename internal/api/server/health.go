@@ -157,7 +157,7 @@ func (h *healthChecks) serveHealth(w http.ResponseWriter, r *http.Request) {
 func (h *healthChecks) reason(ctx context.Context, serializable bool, excluded []string) string {
 	// The alarm CORRUPT of another member does not count. This member's own state counts even
 	// before the cluster has recorded the alarm.
-	if name := etcdserverpb.AlarmType_CORRUPT.String(); h.s.refusesData() && !slices.Contains(excluded, name) {
+	if name := etcdserverpb.AlarmType_CORRUPT.String(); h.s.corrupt() && !slices.Contains(excluded, name) {
 		return "ALARM " + name
 	}
 	for _, a := range h.s.node.Alarms() {
@@ -185,7 +185,7 @@ func (h *healthChecks) read(ctx context.Context, serializable bool) error {
 	}
 	if !serializable {
 		// A member that has diverged never gets a leader, so the probe would time out without learning why.
-		if h.s.refusesData() && h.s.node.Status().Leader == 0 {
+		if h.s.corrupt() && h.s.node.Status().Leader == 0 {
 			return plainStatusError(rpctypes.ErrGRPCCorrupt)
 		}
 		// Cancel the wait for the read index as soon as the member becomes unhealthy.
@@ -239,7 +239,7 @@ func plainStatusError(err error) error { return errors.New(rpctypes.ErrorDesc(er
 
 // checkCorruption fails only on a member whose own state is wrong, since the other members serve clients.
 func (h *healthChecks) checkCorruption(context.Context) error {
-	if h.s.refusesData() {
+	if h.s.corrupt() {
 		return errors.New("alarm activated: CORRUPT")
 	}
 	return nil

@@ -87,8 +87,13 @@ func (h *Host) Status(ctx context.Context) (*pb.StatusResponse, error) {
 // ReadyzFailures returns the checks of /readyz that fail, with their reasons.
 func (h *Host) ReadyzFailures(ctx context.Context) []string { return h.s.health.readyzFailures(ctx) }
 
-// RefusesData reports whether the member's state is wrong, so that clients must not see it.
-func (h *Host) RefusesData() bool { return h.s.refusesData() }
+// CheckData returns an error if the member's state is wrong or missing, so that clients must not see it.
+func (h *Host) CheckData() error {
+	if h.s.refusesData() {
+		return h.s.dataRefusal()
+	}
+	return nil
+}
 
 // Moved returns an error if a migration has left this member with outdated keys.
 func (h *Host) Moved() error { return h.s.moved() }

@@ -81,7 +81,7 @@ func (l *lazyBody) Read(p []byte) (n int, err error) {
 		}
 	}()
 	if l.s.refusesData() {
-		return 0, rpctypes.ErrGRPCCorrupt
+		return 0, l.s.dataRefusal()
 	}
 	if l.permit != nil {
 		if err := l.permit.Check(); err != nil {

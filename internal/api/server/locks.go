@@ -4,7 +4,6 @@ import (
 	"context"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
@@ -84,7 +83,7 @@ func (s *Server) txnAsMember(ctx context.Context, t *pb.TxnRequest) error {
 	}
 	_, err = s.proposeBuilt(ctx, func() (command.Command, error) {
 		if s.refusesData() { // the node lets a member's commands pass, but t has revisions from a state that is wrong
-			return command.Command{}, rpctypes.ErrGRPCCorrupt
+			return command.Command{}, s.dataRefusal()
 		}
 		caller := s.Access.CallerOf(ctx, s.Access.UserOf(ctx))
 		c := command.Command{Kind: command.KindTxn, Caller: caller, AuthRevision: command.ByMember, Payload: payload}

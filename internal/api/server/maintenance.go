@@ -62,7 +62,7 @@ func (m *maintenanceServer) Status(context.Context, *pb.StatusRequest) (*pb.Stat
 		response.Errors = append(response.Errors, why)
 	}
 	isCorrupt := func(a machine.Alarm) bool { return a.Type == command.AlarmCorrupt }
-	if m.s.refusesData() && !slices.ContainsFunc(alarms, isCorrupt) {
+	if m.s.corrupt() && !slices.ContainsFunc(alarms, isCorrupt) {
 		response.Errors = append(response.Errors, rpctypes.ErrorDesc(rpctypes.ErrGRPCCorrupt))
 	}
 	return response, nil
@@ -150,7 +150,7 @@ func (m *maintenanceServer) MoveLeader(ctx context.Context, r *pb.MoveLeaderRequ
 // Hash returns a hash of this member's whole store.
 func (m *maintenanceServer) Hash(ctx context.Context, _ *pb.HashRequest) (*pb.HashResponse, error) {
 	if m.s.node.Damaged() {
-		return nil, rpctypes.ErrGRPCCorrupt
+		return nil, m.s.dataRefusal()
 	}
 	hash, err := m.s.node.KV().Hash(ctx)
 	if err != nil {
@@ -162,7 +162,7 @@ func (m *maintenanceServer) Hash(ctx context.Context, _ *pb.HashRequest) (*pb.Ha
 // HashKV returns a hash of this member's keys at a revision; 0 means the latest.
 func (m *maintenanceServer) HashKV(ctx context.Context, r *pb.HashKVRequest) (*pb.HashKVResponse, error) {
 	if m.s.node.Damaged() {
-		return nil, rpctypes.ErrGRPCCorrupt
+		return nil, m.s.dataRefusal()
 	}
 	h, err := m.s.node.KV().AnswerHashKV(ctx, ident.Revision(r.Revision))
 	if err != nil {

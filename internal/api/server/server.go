@@ -123,6 +123,8 @@ type Node interface {
 	Damaged() bool
 	// CorruptNotify returns a channel that is closed while Corrupt.
 	CorruptNotify() <-chan struct{}
+	// Refusal returns the error for a call that is refused while Corrupt.
+	Refusal() error
 	// WithStore calls its argument while it holds the current store.
 	WithStore(func(*store.DB) error) error
 }

@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"time"
 
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -122,7 +121,7 @@ func (s *Server) sendWithTimeout(late error, stopping <-chan struct{}, release f
 	case <-stopping:
 		return status.Error(codes.Unavailable, "etcdserver: server stopped")
 	case <-s.node.CorruptNotify():
-		return rpctypes.ErrGRPCCorrupt
+		return s.dataRefusal()
 	case <-limit.C:
 		return late
 	}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"time"
 
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -138,10 +137,10 @@ func (s *Server) treatmentOf(client clientkind.Kind, kind callKind, state health
 	if !state.Has(health.MovesClients) || t.relay > 0 && s.Renewer.Relays(state.State) {
 		return treatment{}, false
 	}
-	if !departs && kind == unaryCall && state.Fault == health.DiskFull {
+	if !departs && kind == unaryCall && state.Fault.OfSpace() {
 		return treatment{wait: fullDiskWait}, true
 	}
-	if state.Fault == health.DiskFull {
+	if state.Fault.OfSpace() {
 		// etcd would have exited, so no client counts on waiting here. A backoff would only slow those that poll.
 		t.backoff = false
 	}
@@ -153,7 +152,7 @@ func (s *Server) treatmentOf(client clientkind.Kind, kind callKind, state health
 func (s *Server) turnAway(ctx context.Context, kind callKind, request []byte) error {
 	state, changed := s.Verdict()
 	if state.Has(health.RefusesQuorumCalls) {
-		return cmp.Or(s.redirect(ctx, state, kind, request), rpctypes.ErrGRPCCorrupt)
+		return cmp.Or(s.redirect(ctx, state, kind, request), s.dataRefusal())
 	}
 	client := clientkind.Of(ctx)
 	t, departs := s.treatmentOf(client, kind, state)

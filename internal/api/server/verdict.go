@@ -1,6 +1,9 @@
 package server
 
-import "holdfast/internal/cluster/health"
+import (
+	"holdfast/internal/api/rpcerror"
+	"holdfast/internal/cluster/health"
+)
 
 // Verdict returns whether the member serves, and a channel that is closed when its health.State changes. It costs a few
 // atomic loads.
@@ -22,3 +25,12 @@ func (s *Server) turnsAway() bool { return s.has(health.MovesClients | health.Re
 
 // refusesData reports whether the member's data must not be served.
 func (s *Server) refusesData() bool { return s.has(health.RefusesData) }
+
+// dataRefusal returns the error for a call that is refused because of refusesData.
+func (s *Server) dataRefusal() error { return rpcerror.Status(s.node.Refusal()) }
+
+// corrupt reports whether the member refuses its data because that is wrong.
+func (s *Server) corrupt() bool {
+	v, _ := s.Verdict()
+	return v.Corrupt()
+}

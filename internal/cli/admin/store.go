@@ -91,6 +91,8 @@ func describeQuarantine(d *datadir.Dir, applied store.Applied) (warning string, 
 		return fmt.Sprintf("Warning: the member may be in quarantine: %v\n", err), nil
 	case !marked:
 		return "", nil
+	case q.AwaitsSnapshot():
+		return "", errors.New("this member has no keys, because " + q.Cause)
 	case q.Damaged && applied.Versions == 0:
 		return "", errPlaceholder
 	}

@@ -19,8 +19,11 @@ type Facts struct {
 	Spent     bool // it is Full, and has taken all the entries that it has room for
 	CutShort  bool // it had no room for the last entries that it was offered while it caught up
 	Ample     bool // its disk has so much room that the cluster can do without a member that is Full
+	NoRoom    bool // it needs a snapshot, and has no room for it
+	NoKeys    bool // it has given up its store for a snapshot
 
 	ExpiryRoom int64 // see space.Verdict
+	Footprint  int64 // the disk space of its store and of what is set aside for it; 0 if that is unknown
 
 	Offer admission.Offer // is only passed on to the other members
 
@@ -210,11 +213,17 @@ func (m *Monitor) decide() State {
 	case networkFault != None:
 		m.found, m.unsureUntil = networkFault, m.now+2*m.patience
 		return State{networkFault, othersServing || m.voters(func(p *peer) bool { return !m.reportedWithin(p, m.patience) }) >= m.quorum(), othersServing}
+	case m.facts.NoKeys:
+		m.found = NoKeys
+		return m.behind()
 	case m.facts.Spent && m.roomElsewhere():
 		m.found = DiskFull
 		return State{DiskFull, true, true}
 	case m.facts.Full && m.facts.CutShort && m.lags(): // it reports no fault, because its alarm must stay
 		return State{DiskFull, true, true}
+	case m.facts.NoRoom:
+		m.found = NoRoom
+		return m.behind()
 	case stallFault != None && othersServing:
 		m.found = stallFault
 		return State{stallFault, true, true}
@@ -227,6 +236,12 @@ func (m *Monitor) decide() State {
 		m.found = DiskFull
 	}
 	return State{Fault: m.found}
+}
+
+// behind returns the State of a member that cannot apply entries before a snapshot has arrived.
+func (m *Monitor) behind() State {
+	serving := m.voters(m.serves)
+	return State{m.found, serving > 0, serving >= m.quorum()}
 }
 
 // stalled returns which of the log, the raft loop and the applier has made no progress for m.patience, and for how
@@ -287,7 +302,7 @@ func (m *Monitor) Report() (payload []byte, to []ident.MemberID) {
 	r := report{summary: summary{Fault: m.found, Standing: m.standing(m.works), Accepts: !f.Starting && !f.Untrusted && !m.state.TurnsAway,
 		Pauses: uint8(len(m.pauses)), Term: f.Term, Leader: f.Leader, Applied: f.Applied, Waiting: m.waiting()}}
 	r.offer, m.offered, r.expiryRoom = f.Offer, f.Offer.Open, f.ExpiryRoom
-	r.extension, r.settled = extension{m.ownPatience, f.Ample, f.Time}, &f.Settled
+	r.extension, r.settled, r.footprint = extension{m.ownPatience, f.Ample, f.Time}, &f.Settled, f.Footprint
 	if m.Withdraws() && f.Leader == m.self {
 		r.Leader = 0 // see Resigned
 	}

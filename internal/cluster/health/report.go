@@ -23,6 +23,8 @@ type report struct {
 	settled *uint64
 	// expiryRoom is Facts.ExpiryRoom. It is 0 in the reports of releases up to 0.6.0.
 	expiryRoom int64
+	// footprint is Facts.Footprint. It is 0 in the reports of releases up to 0.7.0.
+	footprint int64
 }
 
 // extension is zero in the reports of releases that end them after the links.
@@ -78,6 +80,7 @@ func (r *report) encode() []byte {
 	if r.settled != nil {
 		b = binary.BigEndian.AppendUint64(b, *r.settled)
 		b = binary.BigEndian.AppendUint64(b, uint64(r.expiryRoom))
+		b = binary.BigEndian.AppendUint64(b, uint64(r.footprint))
 	}
 	return b
 }
@@ -104,6 +107,9 @@ func decodeReport(b []byte) (r report, err error) {
 		}
 	}
 	if rest.Len() > 0 && !read(&r.expiryRoom) {
+		return report{}, errReport
+	}
+	if rest.Len() > 0 && !read(&r.footprint) {
 		return report{}, errReport
 	}
 	r.Waiting = min(max(r.Waiting, 0), maxWaiting)

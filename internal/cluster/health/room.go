@@ -49,6 +49,21 @@ func (m *Monitor) FaultOf(id ident.MemberID) Fault {
 	return None
 }
 
+// HasApplied reports whether another member has just reported that it serves clients from a trusted state, and has
+// applied the entry at index. That member need not be in this one's configuration.
+func (m *Monitor) HasApplied(id ident.MemberID, index ident.Index) bool {
+	p := m.peer(id)
+	return m.reportedWithin(p, m.patience) && p.report.Accepts && p.report.Applied >= index
+}
+
+// FootprintOf returns the Facts.Footprint that another member has just reported, or 0.
+func (m *Monitor) FootprintOf(id ident.MemberID) int64 {
+	if p := m.peer(id); m.reportedWithin(p, m.patience) {
+		return p.report.footprint
+	}
+	return 0
+}
+
 // OfferOf returns what another member has last offered under the alarm NOSPACE, and whether that report is current.
 func (m *Monitor) OfferOf(id ident.MemberID) (offer admission.Offer, current bool) {
 	p := m.peer(id)

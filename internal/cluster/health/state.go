@@ -24,21 +24,29 @@ const (
 	LeaderUnheard  Fault = 4 // another member has a leader that this member cannot hear
 	LoopStalled    Fault = 5 // raft gets no ticks and no messages
 	DiskFull       Fault = 6 // the member's disk is full and a majority has room, so it soon takes no more entries
+	NoRoom         Fault = 7 // the member needs a snapshot, and its disk has no room for that
+	NoKeys         Fault = 8 // the member has given up its store to make room, and a snapshot is on its way
 )
 
 // Faults lists all faults but None.
-var Faults = []Fault{LogStalled, ApplierStalled, CutOff, LeaderUnheard, LoopStalled, DiskFull}
+var Faults = []Fault{LogStalled, ApplierStalled, CutOff, LeaderUnheard, LoopStalled, DiskFull, NoRoom, NoKeys}
 
 // String returns the name of the fault in metrics and logs.
 func (f Fault) String() string {
-	if f > DiskFull {
+	if f > NoKeys {
 		return "unknown"
 	}
-	return [...]string{"none", "log-stalled", "applier-stalled", "cut-off", "leader-unheard", "loop-stalled", "disk-full"}[f]
+	return [...]string{
+		"none", "log-stalled", "applier-stalled", "cut-off", "leader-unheard", "loop-stalled", "disk-full",
+		"no-room-for-snapshot", "no-keys",
+	}[f]
 }
 
 // OfLinks reports whether the fault is in the network, and not in the member itself.
 func (f Fault) OfLinks() bool { return f == CutOff || f == LeaderUnheard }
+
+// OfSpace reports whether the member has stopped applying entries for lack of disk space, or soon will.
+func (f Fault) OfSpace() bool { return f == DiskFull || f == NoRoom || f == NoKeys }
 
 // State is the health of a member. The zero value is a healthy member.
 type State struct {
@@ -70,6 +78,10 @@ func (s State) Reason() string {
 		return "its Raft loop makes no progress"
 	case DiskFull:
 		return "its disk has run out of space or inodes"
+	case NoRoom:
+		return "it cannot catch up, because its disk has no room for a snapshot"
+	case NoKeys:
+		return "it has deleted its outdated keys to make room, and waits for a snapshot"
 	}
 	return "it has a fault that this release does not know"
 }

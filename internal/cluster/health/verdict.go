@@ -11,6 +11,7 @@ const (
 	Unlinked              // it has a Fault of its links, and other members may serve
 	Stuck                 // its Raft loop has not turned for a minute, although its disk works
 	Outdated              // a migration has moved the keys to another cluster
+	Keyless               // it has given up its store to make room for a snapshot
 	Quarantined           // its data is damaged, or differs from the majority's
 	Damaged               // it is Quarantined, and discards the entries that it gets
 	Diverged              // it has committed writes that the leader lacks
@@ -47,6 +48,7 @@ var effects = [...]Effect{
 	Unlinked:    MovesClients | FailsQuorumProbes,
 	Stuck:       FailsLivez,
 	Outdated:    RefusesCurrent,
+	Keyless:     RefusesData | RefusesQuorumCalls | FailsQuorumProbes | FailsLocalProbes | PassesLivez,
 	Quarantined: RefusesData,
 	Damaged:     RefusesData | RefusesQuorumCalls,
 	Diverged:    RefusesData | RefusesQuorumCalls,
@@ -97,6 +99,9 @@ func (v Verdict) Has(wanted Effect) bool {
 	return v.effects&wanted != 0
 }
 
+// Corrupt reports whether the member refuses its data because that is wrong, and not because it has none.
+func (v Verdict) Corrupt() bool { return v.Condition() >= Quarantined }
+
 // Serving is the answer of gRPC's health service.
 func (v Verdict) Serving() bool { return !v.Has(MovesClients | RefusesCurrent | RefusesData) }
 
@@ -115,6 +120,8 @@ func (v Verdict) Reason() string {
 		return "it has writes that the leader lacks"
 	case Quarantined, Damaged:
 		return "its data is damaged"
+	case Keyless:
+		return State{Fault: NoKeys}.Reason()
 	case Outdated:
 		return "its keys are out of date"
 	case Stuck:

@@ -16,6 +16,9 @@
 //	    new state has agreed with the majority, by digest and by hash.
 //	G3  While no majority agrees, every member refuses reads and writes. No member is in quarantine for that.
 //	G4  A member that has diverged from its leader refuses reads and writes, and is never repaired (diverged.go).
+//	G5  A member gives up an outdated store only while a leader offers a snapshot that fits in its place but not
+//	    beside it, and continues its history. A majority of that snapshot's voters, without this member, has
+//	    just read its keys and has applied the snapshot's index (catchup.go).
 //
 // Use: pass the Guard that New returns as node.Config.Checker. The node runs it.
 package integrity
@@ -88,13 +91,17 @@ func (g *Guard) Begin(n *node.Node) {
 	}
 }
 
-// Run implements node.Checker. It compares digests and scrubs the store until the node ends.
+// Run implements node.Checker. It compares digests, scrubs the store and helps to catch up until the node ends.
 func (g *Guard) Run(ctx context.Context) {
 	g.running.Store(&ctx)
 	var group sync.WaitGroup
 	group.Go(func() {
 		defer g.node.Recover("scrubber")
 		g.runScrubber(ctx)
+	})
+	group.Go(func() {
+		defer g.node.Recover("catch-up")
+		g.runCatchUp(ctx)
 	})
 	group.Go(func() { g.recordDivergence(ctx) })
 	g.runReports(ctx)

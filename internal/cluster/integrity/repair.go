@@ -12,8 +12,6 @@ import (
 	"go.uber.org/zap"
 
 	"holdfast/internal/cluster/integrity/digest"
-	"holdfast/internal/cluster/node"
-	"holdfast/internal/cluster/quorum"
 	"holdfast/internal/cluster/snapshot"
 	"holdfast/internal/cluster/space"
 	"holdfast/internal/lib/ident"
@@ -91,28 +89,14 @@ func (g *Guard) fetch(ctx context.Context) error {
 }
 
 // othersHaveKeys reports whether a majority of the voters has just read all keys, without this member and without those
-// that are accused. Damage shows only when it is read, so until then this member may have the only copy of a key.
+// that are accused.
 func (g *Guard) othersHaveKeys(ctx context.Context) bool {
-	cs := g.node.Replica.Machine().ConfState()
-	voters := quorum.VotersOf(cs.GetVoters(), cs.GetVotersOutgoing())
-	others := slices.Compact(slices.Sorted(slices.Values(slices.Concat(voters.Incoming, voters.Outgoing))))
-	others = slices.DeleteFunc(others, func(id ident.MemberID) bool { return id == g.node.Identity.Member })
-	whole := make([]bool, len(others))
-	var group sync.WaitGroup
-	for i, id := range others {
-		group.Go(func() {
-			_, err := g.node.Transport.Call(ctx, id, node.CallHash, appendHashRequest(0))
-			whole[i] = err == nil && !g.node.HasCorruptAlarm(id)
-		})
-	}
-	group.Wait()
-	if !slices.Contains(whole, false) {
+	voters := g.node.Voters()
+	readers := g.readKeys(ctx, voters, func(id ident.MemberID) bool { return !g.node.HasCorruptAlarm(id) })
+	if len(readers) == len(g.othersAmong(voters)) {
 		return true // of two voters, the other one is enough
 	}
-	return voters.Spare(func(id ident.MemberID) bool {
-		i := slices.Index(others, id)
-		return i >= 0 && whole[i]
-	}) >= 0
+	return voters.Spare(func(id ident.MemberID) bool { return slices.Contains(readers, id) }) >= 0
 }
 
 // whileTakingEntries returns a context that also ends, with the reason as its cause, when the member has no room for

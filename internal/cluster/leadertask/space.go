@@ -4,7 +4,6 @@ import (
 	"slices"
 	"time"
 
-	"holdfast/internal/cluster/health"
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/cluster/space"
 	"holdfast/internal/lib/ident"
@@ -90,7 +89,7 @@ func (r *SpaceAlarm) orphanDue() (command.Command, bool) {
 	for _, raised := range n.Alarms() {
 		known := raised.Member != n.Identity.Member && slices.ContainsFunc(members, func(m member.Member) bool { return m.ID == raised.Member })
 		noSpace := known && raised.Type == command.AlarmNoSpace
-		if n.Peers.IsRemoved(raised.Member) || noSpace && (r.isDisconnected(raised.Member) || n.Peers.FaultOf(raised.Member) == health.DiskFull) {
+		if n.Peers.IsRemoved(raised.Member) || noSpace && (r.isDisconnected(raised.Member) || n.Peers.FaultOf(raised.Member).OfSpace()) {
 			return alarm(command.AlarmClear, raised), true
 		}
 	}

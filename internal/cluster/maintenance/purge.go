@@ -119,16 +119,23 @@ func (p *purge) run() error {
 		return errPurgeRefused
 	}
 	p.doing = "record the purge"
-	marks, err := machine.ReadBackups(db)
+	backedUp, err := RecordPurge(db)
 	counts := kv.Counts()
-	p.result.After, p.result.OldVersions, p.result.BackedUp = int64(db.Usage()), counts.Versions-counts.LiveKeys, len(marks) > 0
-	if err == nil && len(marks) > 0 {
-		err = db.SetPurgedAfter(marks[len(marks)-1].ID)
-	}
+	p.result.After, p.result.OldVersions, p.result.BackedUp = int64(db.Usage()), counts.Versions-counts.LiveKeys, backedUp
 	if err == nil && p.result.OldVersions == 0 {
 		p.result.Superseded, err = kv.HasSuperseded()
 	}
 	return err
+}
+
+// RecordPurge makes the next backup of a store a full one, because the earlier backups may have values that the store
+// lacks. It reports whether there are any. The errors are failures of the store.
+func RecordPurge(db *store.DB) (backedUp bool, err error) {
+	marks, err := machine.ReadBackups(db)
+	if err != nil || len(marks) == 0 {
+		return false, err
+	}
+	return true, db.SetPurgedAfter(marks[len(marks)-1].ID)
 }
 
 // checkSpace returns store.ErrNoRoom unless the disk has room for the rewritten files above --min-free-bytes.

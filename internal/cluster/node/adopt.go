@@ -9,6 +9,7 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/protobuf/proto"
 
+	"holdfast/internal/cluster/maintenance"
 	"holdfast/internal/cluster/nodeerror"
 	"holdfast/internal/cluster/replica"
 	"holdfast/internal/cluster/snapshot/transfer"
@@ -76,7 +77,7 @@ func (l *loopState) offerToRaft(in *transfer.Incoming) error {
 	l.adopting = ident.Position{} // an earlier snapshot may have had the same position
 	m := in.Message
 	now := l.replica.State()
-	if ident.Term(m.GetTerm()) < now.Term && now.Leader != l.self && !in.Requested() {
+	if ident.Term(m.GetTerm()) < now.Term && now.Leader != l.self && !in.Repairs() {
 		// Another leader has been elected in the meantime, and raft would drop the snapshot because
 		// of its old term. But what was committed before is also in the new leader's log, so the
 		// snapshot is as good as one from that leader. Present it as such.
@@ -172,7 +173,11 @@ func (a *adopter) switchStore(in *transfer.Incoming, keepLog bool) error {
 	if err := in.Machine.InheritCovered(a.replica.Machine()); err != nil { // ForgetAdoption flushes it
 		return err
 	}
-	if err := a.dir.Locked(func() error { return a.dir.Dir.SwitchStore(in.Name) }); err != nil {
+	// The record of a purge belongs to one member, so no snapshot has it. This member or the sender may have had one.
+	if _, err := maintenance.RecordPurge(in.Machine.DB()); err != nil {
+		return err
+	}
+	if err := a.dir.Locked(func() error { return a.switchDirectory(in.Name) }); err != nil {
 		return fmt.Errorf("install the store of a snapshot: %w", err)
 	}
 	if !keepLog {
@@ -183,9 +188,19 @@ func (a *adopter) switchStore(in *transfer.Incoming, keepLog bool) error {
 	return in.Machine.DB().ForgetAdoption()
 }
 
+// switchDirectory makes a store the current one in the data directory. The caller holds its lock.
+func (a *adopter) switchDirectory(name string) error {
+	if err := a.dir.Dir.SwitchStore(name); err != nil || !a.trust.keyless.Load() {
+		return err
+	}
+	_, _, err := a.dir.Dir.Quarantine() // removes the mark of the placeholder, as the next start would
+	return err
+}
+
 // installPlaceholder replaces the store by a placeholder, and returns the name of the old one. It runs on the writer,
-// so no snapshot is adopted meanwhile. See transfer.Receiver.RefetchInPlace for the order of the steps.
-func (a *adopter) installPlaceholder(cause string) (old string, err error) {
+// so no snapshot is adopted meanwhile. See transfer.Receiver.RefetchInPlace for the order of the steps. decide is called
+// before the first step that cannot be taken back, and its error keeps the store.
+func (a *adopter) installPlaceholder(cause string, decide func() error) (old string, err error) {
 	resume, err := a.applier.park()
 	if err != nil {
 		return "", err
@@ -195,18 +210,28 @@ func (a *adopter) installPlaceholder(cause string) (old string, err error) {
 	if err != nil {
 		return "", err
 	}
-	a.trust.SetDiscarding(true)
+	// A quarantine that begins meanwhile is recorded under the same lock. So decide sees it, or its mark comes last.
+	var refusal error
 	err = a.dir.Locked(func() error {
+		if refusal = decide(); refusal != nil {
+			return nil
+		}
+		a.trust.SetDiscarding(true)
 		old = a.dir.Dir.StoreName()
 		return a.dir.Dir.SwitchToDamagedStore(name, cause)
 	})
+	if refusal != nil {
+		a.stores.Retire(name, placeholder)
+		return "", refusal
+	}
 	if err != nil {
 		a.fail(err) // only the next start can tell which store is current
 		return "", errors.Join(err, transfer.CloseStore(placeholder))
 	}
+	if a.trust.keyless.Load() {
+		placeholder.DB().MarkPlaceholder()
+	}
 	a.replaceMachine(placeholder, old, true)
-	a.logger.Warn("the disk has no room for a second store, so this member has deleted its wrong keys first",
-		zap.String("store", old))
 	return old, nil
 }
 
@@ -227,6 +252,9 @@ func (n *Node) replaceMachine(m *machine.Machine, oldName string, discard bool) 
 	n.hub.Rebase(m.KV())
 	n.Checker.Adopted()
 	n.applier.notifyChanges()
+	if !discard {
+		n.Trust.setKeyless(false) // last, because clients are served from here on
+	}
 	replaced.cancel(store.ErrReplaced) // the maintenance moves to the new store
 	n.stores.Retire(oldName, old)
 	n.stores.RemoveUnfinished()

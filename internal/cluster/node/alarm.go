@@ -30,7 +30,7 @@ const alarmWaitTimeout = time.Second
 // list, as in etcd. It waits at most alarmWaitTimeout, because without a majority nothing is recorded.
 func (n *Node) AwaitAlarm(ctx context.Context) {
 	_ = waitUntil(ctx, n, &n.stateChanged, alarmWaitTimeout, func() bool {
-		if n.Trust.atLeast(Wrong) {
+		if n.Trust.Level() >= Wrong {
 			return n.HasCorruptAlarm(n.Identity.Member)
 		}
 		return n.Space.Verdict().Alarm != space.AlarmNeeded || n.Space.alarmed()

@@ -52,7 +52,7 @@ func (s *Space) lacksSpaceFor(c *command.Command) bool {
 // allow counts a client's write against the allowance, or returns ErrNoSpace. It may wait for the disk.
 func (s *Space) allow(c *command.Command) error {
 	if s.trust.corrupt() {
-		return ErrCorrupt
+		return s.trust.refusal()
 	}
 	if offer := s.clusterOffer(); offer.Open {
 		if w, ok := admission.Weigh(c, s.valueSize); ok && s.take(w, c.Demand.Connection, offer) {

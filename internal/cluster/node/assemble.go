@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"go.etcd.io/raft/v3/raftpb"
+	"go.uber.org/zap"
 	"golang.org/x/sync/semaphore"
 
 	"holdfast/internal/cluster/proposal"
@@ -64,7 +65,7 @@ func (n *Node) initQueues() {
 	n.queue = proposal.NewQueue(proposal.QueueConfig{
 		Member: n.self, Boot: n.Boot, Timeout: n.requestTimeout(),
 		MaxCount: int(s.MaxPendingRequests), MaxBytes: int(s.MaxPendingBytes),
-		Now: n.now, Load: n.applier.load, Corrupt: n.Corrupt, NoSpace: n.Space.refusesGrowth,
+		Now: n.now, Load: n.applier.load, Corrupt: n.Trust.distrusted, NoSpace: n.Space.refusesGrowth,
 		Limited: n.limited.Report, AskAllowance: n.askAllowance,
 	})
 	n.hub = watch.New(n.KV(), watch.Options{
@@ -99,13 +100,17 @@ func (n *Node) initTransfers() {
 	})
 	n.Snapshots = transfer.NewReceiver(transfer.ReceiverConfig{
 		Member: member, Stores: n.stores, TableBytes: n.SnapshotTables, Reserve: n.MinFreeBytes,
-		Bytes: n.metrics.snapshotBytes, Fail: n.Fail,
+		Bytes: n.metrics.snapshotBytes, Fail: n.Fail, Keyless: n.Keyless, KeyBytes: n.keyBytes,
 		Complete: func(in *transfer.Incoming) { n.loop.run(func(l *loopState) error { return l.offerToRaft(in) }) },
 		Late:     func(m *raftpb.Message) { n.loop.run(func(l *loopState) error { return l.receiveRaft(m) }) },
 		InstallPlaceholder: func(cause string) (string, error) {
 			var old string
 			err := n.writer.do(func() (err error) {
-				old, err = n.writer.adopter.installPlaceholder(cause)
+				old, err = n.writer.adopter.installPlaceholder(cause, func() error { return nil })
+				if err == nil {
+					n.Logger.Warn("the disk has no room for a second store, so this member has deleted its wrong "+
+						"keys first", zap.String("store", old))
+				}
 				return err
 			})
 			if err != nil {
@@ -120,12 +125,17 @@ func (n *Node) initTransfers() {
 func (n *Node) initVerdicts() {
 	n.Trust = TrustState{proposals: n.queue, loop: &n.loop}
 	n.Trust.mu.corrupt = make(chan struct{})
+	if n.AwaitsSnapshot {
+		n.Replica.Machine().DB().MarkPlaceholder()
+		n.Trust.SetDiscarding(true)
+		n.Trust.setKeyless(true)
+	}
 	n.time = timekeeper{env: n.env, shared: n.published, trust: &n.Trust, loop: &n.loop}
 
 	quota, _ := n.Settings.Quota()
 	n.Space = Space{
 		env: n.env, shared: n.published, replica: n.Replica, trust: &n.Trust, monitor: &n.monitor,
-		limited: &n.limited, alarmCheck: n.AlarmCheck,
+		limited: &n.limited, alarmCheck: n.AlarmCheck, snapshots: n.Snapshots,
 		fs: n.FS, minFreeBytes: n.MinFreeBytes, noSpaceFile: n.NoSpaceFile,
 		Quota: quota, wanted: make(chan struct{}, 1),
 	}
@@ -134,7 +144,7 @@ func (n *Node) initVerdicts() {
 
 	n.monitor = monitor{
 		env: n.env, shared: n.published, replica: n.Replica, transport: n.Transport,
-		trust: &n.Trust, space: &n.Space, time: &n.time, loop: &n.loop,
+		trust: &n.Trust, space: &n.Space, time: &n.time, loop: &n.loop, snapshots: n.Snapshots,
 		progress: func() (queued, written, steps uint64) {
 			written = n.writer.written.Load() // first, so that it never exceeds queued
 			return n.writer.queued.Load(), written, n.applier.steps.Load()

@@ -17,6 +17,8 @@ var (
 	ErrNoSpace = errors.New("database space exceeded")
 	// ErrCorrupt: this member's state differs from the cluster's, so it refuses reads and writes.
 	ErrCorrupt = nodeerror.ErrCorrupt
+	// ErrKeyless: the member has given up its store, and waits for a snapshot. A command may still be applied.
+	ErrKeyless = nodeerror.ErrKeyless
 	// ErrStopped: the node is stopping or has stopped.
 	ErrStopped = nodeerror.ErrStopped
 	// ErrNoLeader: no leader is known.

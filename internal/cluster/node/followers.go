@@ -115,7 +115,7 @@ func (k *flusher) truncateIndex(seen followerProgress, durable ident.Index) iden
 			through = min(through, f.Match)
 		}
 	}
-	if k.space.Verdict().DiskFull {
+	if k.space.Verdict().DiskFull || k.space.snapshots.Shortage() != nil {
 		most = min(most, k.keepLogBytes/fullDiskLogDivisor)
 	}
 	// Limit the kept log: find the lowest index from which on it fits into the bound.

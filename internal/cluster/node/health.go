@@ -12,6 +12,7 @@ import (
 
 	"holdfast/internal/cluster/health"
 	"holdfast/internal/cluster/replica"
+	"holdfast/internal/cluster/snapshot/transfer"
 	"holdfast/internal/cluster/transport"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/metric"
@@ -27,6 +28,7 @@ type monitor struct {
 	transport Transport
 	trust     *TrustState
 	space     *Space
+	snapshots *transfer.Receiver
 	time      *timekeeper
 	loop      *loopInput
 	progress  func() (queued, written, steps uint64) // of the writer and the applier
@@ -78,7 +80,7 @@ func (m *monitor) verdict() (_ health.Verdict, changed <-chan struct{}) {
 	h := m.current.Load()
 	v, trust := health.VerdictOf(h.state), m.trust.Level()
 	v.PeersServe = m.peersServe.Load()
-	return v.With(health.Stuck, m.stuck.Load()).
+	return v.With(health.Stuck, m.stuck.Load()).With(health.Keyless, m.trust.keyless.Load()).
 		With(health.Quarantined, trust != Trusted).With(health.Damaged, trust != Trusted && m.trust.damaged()).
 		With(health.Diverged, trust == Diverged), h.changed
 }
@@ -89,6 +91,14 @@ func (p *Peers) FaultOf(id ident.MemberID) health.Fault {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.mu.health.FaultOf(id)
+}
+
+// HasApplied is health.Monitor.HasApplied.
+func (p *Peers) HasApplied(id ident.MemberID, index ident.Index) bool {
+	m := p.monitor
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.mu.health.HasApplied(id, index)
 }
 
 // keepsUp is health.Monitor.KeepsUp.
@@ -213,7 +223,8 @@ func (m *monitor) facts() health.Facts {
 	f.Queued, f.Written, f.Steps = m.progress()
 	v := m.space.Verdict()
 	f.Full, f.Spent, f.Ample, f.ExpiryRoom = v.DiskFull, v.Spent, v.Ample, v.ExpiryRoom
-	f.CutShort = m.space.cutShort.Load()
+	f.CutShort, f.Footprint = m.space.cutShort.Load(), m.space.footprint(v)
+	f.NoKeys, f.NoRoom = m.trust.keyless.Load(), m.snapshots.Shortage() != nil
 	f.Offer = m.space.ownOffer(v)
 	f.Steps += m.shared.current.Load().DB.StallProgress()
 	if lead := m.shared.leading.Load(); lead != nil && lead.term == s.Term {

@@ -11,6 +11,7 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.uber.org/zap"
 
+	"holdfast/internal/cluster/health"
 	"holdfast/internal/cluster/proposal"
 	"holdfast/internal/cluster/replica"
 	"holdfast/internal/lib/event"
@@ -251,7 +252,8 @@ func (l *loopState) activity(strict bool) member.Activity {
 		Quarantined: l.trust.atLeast(Accused)}
 	for _, f := range l.replica.Followers(nil) {
 		since, ok := l.transport.Active(f.ID)
-		a.Peers[f.ID] = member.Peer{Connected: ok, Match: f.Match, Quarantined: hasCorruptAlarm(l.replica, f.ID),
+		lacksState := hasCorruptAlarm(l.replica, f.ID) || l.peers.FaultOf(f.ID) == health.NoKeys
+		a.Peers[f.ID] = member.Peer{Connected: ok, Match: f.Match, Quarantined: lacksState,
 			KeepsUp: f.State == replica.Replicating && l.monitor.keepsUp(f.ID),
 			Healthy: ok && l.clock.Wall().Sub(since) >= time.Duration(member.HealthInterval)}
 	}

@@ -120,6 +120,7 @@ type Config struct {
 
 	Stores         *transfer.Stores // where snapshots from other members become stores; nil refuses them
 	SnapshotTables uint64           // approximate size of a table of an arriving snapshot; 0 means 64 MiB
+	AwaitsSnapshot bool             // an earlier run has given up the store; see Keyless
 
 	BeforeApply func() // called by the applier before each run of entries; tests use it to delay them; may be nil
 

@@ -59,7 +59,7 @@ func (n *Node) Propose(ctx context.Context, c command.Command) (machine.Reply, e
 		return machine.Reply{}, err
 	}
 	reply, err := n.queue.Wait(ctx, p)
-	if err == nil && n.Corrupt() && !proposal.IsInternal(&c) {
+	if err == nil && n.Trust.distrusted() && !proposal.IsInternal(&c) {
 		// The reply comes from a state that was found to be wrong in the meantime.
 		return machine.Reply{}, ErrCorrupt
 	}
@@ -108,7 +108,7 @@ func (n *Node) askAllowance(writes []*proposal.Proposal) {
 // allowed says that the allowance has counted the command.
 func (n *Node) enqueue(c command.Command, caller Caller, allowed bool) (*proposal.Proposal, error) {
 	if n.Corrupt() && !proposal.IsInternal(&c) {
-		return nil, ErrCorrupt
+		return nil, n.Refusal()
 	}
 	// The limit is for commands of clients.
 	if len(c.Payload) > int(n.Settings.MaxRequestBytes) && !proposal.IsPriority(&c) {

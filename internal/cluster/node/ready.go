@@ -26,11 +26,14 @@ func (l *loopState) checkReady(applied ident.Index) {
 	if closed(l.shared.ready) {
 		return
 	}
-	if l.trust.atLeast(Wrong) {
+	if l.trust.Level() >= Wrong {
 		// A member whose state is wrong refuses reads until it is repaired. It must run to be
 		// repaired, so a start must not wait for it.
 		close(l.shared.ready)
 		return
+	}
+	if l.trust.keyless.Load() {
+		return // its snapshot comes without an operator
 	}
 	if r.target == 0 && l.state.Leader != 0 {
 		r.leaderlessSince = l.now()

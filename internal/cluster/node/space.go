@@ -10,6 +10,7 @@ import (
 	"holdfast/internal/cluster/health"
 	"holdfast/internal/cluster/proposal"
 	"holdfast/internal/cluster/replica"
+	"holdfast/internal/cluster/snapshot/transfer"
 	"holdfast/internal/cluster/space"
 	"holdfast/internal/lib/directory"
 	"holdfast/internal/lib/ident"
@@ -32,6 +33,7 @@ type Space struct {
 	monitor    *monitor
 	limited    *proposal.Reporter
 	alarmCheck AlarmCheck
+	snapshots  *transfer.Receiver
 
 	// See Config.
 	fs           vfs.FS
@@ -81,12 +83,33 @@ func (s *Space) verdictOn(disk *space.Disk) space.Verdict {
 		SoleVoter:   status.SoleVoter,
 		Leading:     status.Leading,
 		Observer:    status.Observer,
-		Untrusted:   s.trust.atLeast(Wrong),
+		Untrusted:   s.trust.Level() >= Wrong,
 		Dispensable: s.monitor.dispensable.Load(),
 		Needed:      s.monitor.needed.Load(),
 		TurnsAway:   state.TurnsAway,
 		LeftBehind:  state.TurnsAway && state.Fault == health.DiskFull,
 	})
+}
+
+// footprint returns the disk space of the store and of what is set aside for it, or 0 while that is unknown.
+func (s *Space) footprint(v space.Verdict) int64 {
+	if garbage := s.shared.current.Load().jobs.Garbage(); garbage != nil && garbage.Files > 0 {
+		return garbage.Files + v.SetAside
+	}
+	return 0
+}
+
+// LeadersStoreMakesRoom reports whether the others have gone on without this member's full disk, and that disk would
+// not be full with the leader's store in place of its own.
+func (s *Space) LeadersStoreMakesRoom() bool {
+	v := s.Verdict()
+	if !v.LeftBehind {
+		return false
+	}
+	s.monitor.mu.Lock()
+	leaders := s.monitor.mu.health.FootprintOf(s.shared.Status().Leader)
+	s.monitor.mu.Unlock()
+	return leaders > 0 && v.Missing > 0 && s.footprint(v)-leaders >= v.Missing
 }
 
 // alarmed reports whether a NOSPACE alarm is raised for any member.
@@ -140,6 +163,8 @@ func (s *Space) measure(m *machine.Machine) *space.Disk {
 	if s.minFreeBytes == 0 {
 		return d
 	}
+	// A snapshot that ends during the measurement counts too.
+	d.Replacing = s.snapshots.TakesSpace() || s.snapshots.Shortage() != nil || s.trust.keyless.Load()
 	d.NoInodes = directory.LacksInodes(s.fs, s.settings.DataDir, space.ReservedInodes)
 	if usage, err := directory.Usage(s.fs, s.settings.DataDir); err == nil {
 		d.Known, d.Free, d.Manifest = true, int64(usage.AvailBytes), db.ManifestRoom()
@@ -195,7 +220,7 @@ func (s *Space) check(durable ident.Index) {
 		s.shared.current.Load().jobs.Measure() // the store now tolerates another amount of garbage
 		s.logDisk(v)
 	}
-	if v.Exempt && !s.logged.Exempt {
+	if warned := s.logged.Exempt && s.logged.Uncovered > 0; v.Exempt && v.Uncovered > 0 && !warned {
 		s.logger.Warn("the disk lacks the room to delete all keys, so a large deletion can stop this member; "+
 			"writes are accepted as before: free up space, or enlarge the disk",
 			zap.Int64("deletion-bytes", d.Deletion), zap.Int64("missing-bytes", v.Uncovered))

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"holdfast/internal/cluster/snapshot/transfer"
 	"holdfast/internal/cluster/space"
 	"holdfast/internal/lib/metric"
 	"holdfast/internal/state/command"
@@ -43,6 +44,14 @@ func (s *Space) reportMetrics(r metric.Report) {
 		float64(v.SetAside))
 	r.Gauge("holdfast_space_uncovered_bytes", "Disk space that the member lacks to delete all keys safely; usually 0.",
 		float64(v.Uncovered))
+	var shortage transfer.Shortage
+	if now := s.snapshots.Shortage(); now != nil {
+		shortage = *now
+	}
+	r.Gauge("holdfast_snapshot_missing_bytes", "Disk space that the member lacks for a snapshot it needs; usually 0.",
+		float64(shortage.Missing))
+	r.Gauge("holdfast_snapshot_removed_bytes", "Size of removed/ while the member has no room for a snapshot; else 0.",
+		float64(shortage.Removed))
 	r.Gauge("holdfast_leases_postponed", "Expired leases that this leader does not end for lack of disk space.",
 		float64(s.postponed.Load()))
 }

@@ -28,22 +28,39 @@ type TrustState struct {
 	proposals *proposal.Queue
 	loop      *loopInput
 
-	discarding atomic.Bool // the store is damaged, so entries are dropped instead of applied
-	level      atomic.Int32
+	discarding atomic.Bool  // the store is damaged, so entries are dropped instead of applied
+	keyless    atomic.Bool  // see keyless.go
+	level      atomic.Int32 // as the Checker has set it
 	mu         struct {
 		sync.Mutex
 		corrupt chan struct{} // closed while reads and writes are refused
 	}
 }
 
-// atLeast reports whether the member's trust level is s or worse.
-func (g *TrustState) atLeast(s Trust) bool { return g.Level() >= s }
+// atLeast reports whether the member has the restrictions of the trust level s.
+func (g *TrustState) atLeast(s Trust) bool { return g.restrictions() >= s }
+
+// restrictions returns the trust level whose restrictions apply. A keyless member has those of Wrong.
+func (g *TrustState) restrictions() Trust {
+	if g.keyless.Load() {
+		return max(g.Level(), Wrong)
+	}
+	return g.Level()
+}
 
 // Set sets the member's trust level. When the member stops being Trusted, all undecided commands of clients are
 // answered with ErrCorrupt, because their replies would come from a state that may be wrong.
-func (g *TrustState) Set(s Trust) {
+func (g *TrustState) Set(s Trust) { g.change(func() { g.level.Store(int32(s)) }) }
+
+// setKeyless begins or ends the restrictions of a keyless member.
+func (g *TrustState) setKeyless(keyless bool) { g.change(func() { g.keyless.Store(keyless) }) }
+
+// change calls set, and acts on what that has changed about the restrictions.
+func (g *TrustState) change(set func()) {
 	g.mu.Lock()
-	was := Trust(g.level.Swap(int32(s)))
+	was := g.restrictions()
+	set()
+	s, refusal := g.restrictions(), g.refusal()
 	switch {
 	case s != Trusted && was == Trusted:
 		close(g.mu.corrupt)
@@ -52,7 +69,7 @@ func (g *TrustState) Set(s Trust) {
 	}
 	g.mu.Unlock()
 	if s != Trusted && was == Trusted {
-		g.proposals.FailClients(ErrCorrupt)
+		g.proposals.FailClients(refusal)
 	}
 	if (s >= Accused) != (was >= Accused) {
 		g.loop.run(func(l *loopState) error {
@@ -62,20 +79,32 @@ func (g *TrustState) Set(s Trust) {
 	}
 }
 
-// Level returns the member's trust level.
+// Level returns the member's trust level. A keyless member can be Trusted.
 func (g *TrustState) Level() Trust { return Trust(g.level.Load()) }
+
+// distrusted reports whether the member's state may be wrong.
+func (g *TrustState) distrusted() bool { return g.Level() != Trusted }
+
+// Refusal returns the error for a call that the member refuses because it is Corrupt: ErrCorrupt or ErrKeyless.
+func (n *Node) Refusal() error { return n.Trust.refusal() }
+
+func (g *TrustState) refusal() error {
+	if g.distrusted() {
+		return ErrCorrupt
+	}
+	return ErrKeyless
+}
 
 // SetDiscarding decides whether committed entries are discarded instead of applied. This is for a member whose state is
 // not trusted, until Refetch has replaced the state. The replacement also ends the discarding.
 func (g *TrustState) SetDiscarding(discard bool) { g.discarding.Store(discard) }
 
-// Corrupt reports whether the member refuses reads and writes because its state is not trusted.
+// Corrupt reports whether the member refuses reads and writes, because its state is not trusted or it is Keyless.
 func (n *Node) Corrupt() bool { return n.Trust.corrupt() }
 
 func (g *TrustState) corrupt() bool { return g.atLeast(Doubted) }
 
-// CorruptNotify returns a channel that is closed while the member refuses reads and writes because its
-// state is not trusted.
+// CorruptNotify returns a channel that is closed while the member is Corrupt.
 func (n *Node) CorruptNotify() <-chan struct{} {
 	n.Trust.mu.Lock()
 	defer n.Trust.mu.Unlock()

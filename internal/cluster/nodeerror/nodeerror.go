@@ -8,6 +8,7 @@ import "errors"
 var (
 	ErrTooManyRequests = errors.New("too many requests")
 	ErrCorrupt         = errors.New("corrupt cluster")
+	ErrKeyless         = errors.New("this member is replacing its outdated keys")
 	ErrStopped         = errors.New("server stopped")
 	ErrNoLeader        = errors.New("no leader")
 	ErrNotLeader       = errors.New("not leader")

@@ -26,6 +26,9 @@ func (d *Divergence) Error() string {
 		d.Committed.Index, d.Committed.Term, d.Leader, d.OfLeader.Index, d.OfLeader.Term)
 }
 
+// ContradictedBy reports whether Receive would return a *Divergence for m. It changes nothing.
+func (r *Replica) ContradictedBy(m *raftpb.Message) bool { return r.findDivergence(m) != nil }
+
 // findDivergence returns the proof that m contradicts what this member has committed, or nil.
 func (r *Replica) findDivergence(m *raftpb.Message) *Divergence {
 	var theirs ident.Position

@@ -193,6 +193,12 @@ func (r *Replica) Commit() ident.Index {
 	return ident.Index(s.GetCommit())
 }
 
+// Term returns raft's term, as Commit does its commit index.
+func (r *Replica) Term() ident.Term {
+	s := r.raw.BasicStatus()
+	return ident.Term(s.GetTerm())
+}
+
 // Log returns the replica's log, for its writer.
 func (r *Replica) Log() *wal.Log { return r.log }
 

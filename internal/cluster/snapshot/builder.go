@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"syscall"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -64,6 +65,7 @@ type Builder struct {
 	round  uint64 // number of this transfer into the directory
 	table  *store.TableWriter
 	tables []string
+	closed uint64 // bytes of the finished tables
 
 	unchecked int // bytes that were written since the disk space was checked
 }
@@ -88,10 +90,25 @@ func (b *Builder) Header() Header { return b.reader.Header() }
 // Bytes returns the total size of the keys and values received so far.
 func (b *Builder) Bytes() uint64 { return b.reader.totals.bytes }
 
+// DiskBytes returns about how much disk space the unfinished store takes, with what earlier transfers have left.
+func (b *Builder) DiskBytes() uint64 {
+	bytes := b.closed
+	if b.table != nil {
+		bytes += b.table.Size()
+	}
+	if b.options.Partial != nil {
+		bytes += b.options.Partial.Bytes()
+	}
+	return bytes
+}
+
 // Write adds the next chunk. After an error, the Builder cannot be used any more.
 func (b *Builder) Write(number uint64, chunk []byte) error {
 	if b.failed == nil {
 		b.failed = b.write(number, chunk)
+		if errors.Is(b.failed, syscall.ENOSPC) || errors.Is(b.failed, syscall.EDQUOT) {
+			b.failed = fmt.Errorf("%w: %w", ErrNoRoom, b.failed)
+		}
 	}
 	return b.failed
 }
@@ -193,6 +210,7 @@ func (b *Builder) closeTable() error {
 	if b.table == nil {
 		return nil
 	}
+	b.closed += b.table.Size()
 	err := b.table.Close()
 	b.table = nil
 	if err != nil || b.options.Partial == nil {

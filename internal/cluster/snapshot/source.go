@@ -30,6 +30,7 @@ type chunkStart struct {
 // Pieces are ranges of records that the receiver has from an interrupted transfer; equal ones are not sent.
 type Source struct {
 	header    Header
+	diskBytes uint64
 	confState *raftpb.ConfState
 	chunk     int // approximate size of a chunk in bytes
 
@@ -49,7 +50,7 @@ type Source struct {
 // Open takes a view of a store. id must be unique among the snapshots of this member. Open does not
 // block writers or wait for them. Until Close, deleted data keeps its disk space.
 func Open(db *store.DB, id uint64) (*Source, error) {
-	if err := db.Enter(); err != nil {
+	if err := db.EnterForKeys(); err != nil {
 		return nil, err
 	}
 	view := db.Snapshot()
@@ -72,6 +73,7 @@ func open(db *store.DB, view *store.Snapshot, id uint64) (*Source, error) {
 	if err != nil {
 		return nil, err
 	}
+	files := db.Bytes()
 	s := &Source{
 		header: Header{
 			ID:             id,
@@ -82,6 +84,7 @@ func open(db *store.DB, view *store.Snapshot, id uint64) (*Source, error) {
 			StoreFormat:    store.FormatVersion,
 			MachineVersion: a.MachineVersion,
 		},
+		diskBytes: files.Versions + files.Others,
 		confState: confState,
 		chunk:     chunkBytes,
 	}
@@ -109,6 +112,10 @@ func (s *Source) View() store.Reader {
 
 // Size returns the approximate size of the snapshot in bytes.
 func (s *Source) Size() int64 { return int64(s.header.Bytes) }
+
+// DiskBytes returns the size of the store's current files. A Builder writes about as much, or less. Unlike Size, it
+// takes compression into account.
+func (s *Source) DiskBytes() uint64 { return s.diskBytes }
 
 // Close releases the view. It may be called at any time and several times. Chunk then returns ErrClosed.
 func (s *Source) Close() error {

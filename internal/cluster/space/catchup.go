@@ -17,7 +17,7 @@ type CatchUp struct {
 // A member that has missed nothing takes every entry, as those that precede its own alarm. It could not refuse them
 // without stopping the cluster, and the leader's disk bounds them.
 func (c *CatchUp) Limits(v Verdict, committed bool) bool {
-	c.begun = c.begun || committed || v.LeftBehind
+	c.begun = c.begun || committed || v.LeftBehind || v.replacing // the last raises no alarm that would stop the leader
 	return c.begun
 }
 

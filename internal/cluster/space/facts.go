@@ -18,6 +18,7 @@
 //	    write.
 //	P4  A member that stops taking entries raises no alarm, and takes entries during every alarm.
 //	P5  A full member catches up into the space that is set aside only while the cluster has no quorum without it.
+//	P6  A disk that is full while a snapshot replaces the store raises no alarm.
 //
 // Use: call Decide whenever a verdict is needed. It is cheap and allocates nothing.
 package space
@@ -56,6 +57,8 @@ type Disk struct {
 	Reserve  int64
 	NoInodes bool // fewer than ReservedInodes are free
 	WasFull  bool // Verdict.DiskFull before this measurement
+	// Replacing says that a snapshot replaces the store, or must do so. Free is then not what the member will have.
+	Replacing bool
 
 	Deletion int64 // the most that the deletion of all keys and leases takes
 	Manifest int64 // see store.DB.ManifestRoom; it is set aside too

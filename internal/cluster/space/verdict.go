@@ -41,8 +41,8 @@ type Verdict struct {
 	Remainder int64 // the rest; negative if another program has taken a part of SetAside
 	Missing   int64 // what a full disk lacks until it accepts writes again
 	Covers    bool  // the disk has room for the deletions, and accepts writes beyond that
-	Exempt    bool  // the disk is known to lack that room and has never had it, so nothing is set aside (P3)
-	Uncovered int64 // what it lacks until it Covers them, if it is Exempt or Remainder is negative
+	Exempt    bool  // the disk has never covered them, so nothing is set aside (P3)
+	Uncovered int64 // what it lacks of the room for deletions, if it is Exempt or Remainder is negative
 
 	// For Reason.
 	reserve, live, quota int64
@@ -51,6 +51,7 @@ type Verdict struct {
 	// For CatchUp.
 	unflushed int64
 	needed    bool
+	replacing bool
 }
 
 // Cause is what a member lacks. If it lacks several things, it is the first of them.
@@ -97,7 +98,8 @@ const (
 	AlarmNearQuota
 	// AlarmNeeded means that it raises the alarm.
 	AlarmNeeded
-	// AlarmExcused means that its disk is full, but a majority has room. It neither raises nor clears the alarm.
+	// AlarmExcused means that its disk is full, but a majority has room, or a snapshot replaces its store (P6). It
+	// neither raises nor clears the alarm.
 	AlarmExcused
 	// AlarmBarred means that its space is no reason for the others to refuse writes. It clears its alarm at once.
 	AlarmBarred
@@ -119,9 +121,10 @@ func Decide(f *Facts) Verdict {
 	v.judgeDisk(f)
 	v.judgeQuota(f)
 	excused := v.DiskFull && f.Dispensable
-	v.judgeWrites(f, excused)
+	v.replacing = v.DiskFull && f.Disk != nil && f.Disk.Replacing
+	v.judgeWrites(f, excused || v.replacing)
 	v.judgeEntries(f, excused)
-	v.judgeAlarm(f, excused)
+	v.judgeAlarm(f, excused || v.replacing)
 	if v.Spare < 0 {
 		v.Urgency = 1
 	} else if f.Garbage != nil {
@@ -167,18 +170,18 @@ func (v *Verdict) divide(f *Facts) {
 	d := f.Disk
 	needed := d.Deletion + d.Manifest
 	lacking := DiskTarget(d.Reserve) + needed - d.Free
-	// A full member may depend on this disk being ample. An upgrade that ended that would raise the alarm.
-	if ample := f.ampleBytes(d); !d.Covered && !f.SoleVoter && d.Free >= ample {
-		lacking = ample + needed - d.Free
-	}
-	v.Covers = d.Counted && lacking <= 0
+	// A full member may depend on this disk being ample. An upgrade that ended that would raise the alarm. Such a disk
+	// sets nothing aside yet, but it may well have the room for all deletions.
+	ample := f.ampleBytes(d)
+	mustStayAmple := !d.Covered && !f.SoleVoter && d.Free >= ample
+	v.Covers = d.Counted && lacking <= 0 && (!mustStayAmple || d.Free-needed >= ample)
 	if d.Covered || v.Covers {
 		v.SetAside = needed
 	} else {
 		v.Exempt = d.Counted
 	}
 	if v.Remainder = d.Free - v.SetAside; v.Exempt || v.Remainder < 0 {
-		v.Uncovered = lacking
+		v.Uncovered = max(lacking, 0)
 	}
 	v.Spare = v.Remainder - 2*d.Reserve
 	if room := d.Free - d.Manifest - d.Unflushed - d.Floor; room < d.Deletion || !d.Counted {

@@ -68,7 +68,9 @@ func TestVerdicts(t *testing.T) {
 		{"before the first measurement", 0, func(f *Facts) { f.Disk = nil }, ""},
 		{"the free space is unknown", 0, func(f *Facts) { f.Disk.Known = false }, "ample"},
 
-		{"an upgrade keeps a disk ample", 160, func(f *Facts) { f.Disk.Covered = false }, "ample exempt uncovered-8"},
+		{"an upgrade keeps a disk ample", 160, func(f *Facts) { f.Disk.Covered = false }, "ample exempt"},
+		{"an upgrade with an ample disk that lacks the room", 110, func(f *Facts) { f.Disk.Covered = false },
+			"ample exempt uncovered-8"},
 		{"an upgrade with ample room", 169, func(f *Facts) { f.Disk.Covered = false }, "ample"},
 		{"an upgrade", 60, func(f *Facts) { f.Disk.Covered = false }, "exempt uncovered-58 expiry-57"},
 		{"an upgrade with a full disk", 15, func(f *Facts) { f.Disk.Covered = false },
@@ -76,6 +78,9 @@ func TestVerdicts(t *testing.T) {
 		{"an upgrade with room", 118, func(f *Facts) { f.Disk.Covered, f.SoleVoter = false, true }, "urgent"},
 		{"an upgrade before the count", 118, func(f *Facts) { f.Disk.Covered, f.Disk.Counted = false, false },
 			"ample expiry-115"},
+
+		{"a snapshot fills the disk", 115, func(f *Facts) { f.Disk.Replacing = true },
+			"lacks-disk offers catches-up excused urgent missing-3"},
 
 		{"no inodes", 500, func(f *Facts) { f.Disk.NoInodes = true },
 			"lacks-inodes refuses-clients refuses-all no-small catches-up alarm"},

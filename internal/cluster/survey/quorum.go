@@ -97,7 +97,8 @@ func describeQuorum(answers []Answer) string {
 }
 
 // makesQuorumWith reports whether the stopped member of this directory and those that answer could elect a leader. Its
-// log and its configuration count like theirs: it gives no vote to an older log, and may be the only one to win.
+// log and its configuration count like theirs: it gives no vote to an older log, and may be the only one to win. A
+// member that cannot catch up does not count, because the leader could commit nothing with it.
 func (d *Directory) makesQuorumWith(survivors []Answer) bool {
 	views := []quorum.View{{Member: ident.MemberID(d.Member), Voters: d.Voters, Log: d.Log}}
 	if quorum.Judge(views).Majority {
@@ -105,7 +106,9 @@ func (d *Directory) makesQuorumWith(survivors []Answer) bool {
 		views[0].Voters = quorum.Voters{}
 	}
 	for _, a := range survivors {
-		views = append(views, a.View())
+		if !a.NoRoom {
+			views = append(views, a.View())
+		}
 	}
 	return quorum.Judge(views).Majority
 }

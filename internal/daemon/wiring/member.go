@@ -240,6 +240,10 @@ func (m *Core) open() error {
 		return err
 	}
 	dir, id, quarantine, newCluster := m.dir, m.dir.Identity(), m.marks.Quarantine, m.marks.NewCluster
+	keyless := quarantine.AwaitsSnapshot()
+	if keyless {
+		quarantine = datadir.Quarantine{}
+	}
 	election := max(2, int(c.ElectionTimeout/c.HeartbeatInterval))
 	r, err := replica.Open(replica.Config{
 		Member:         id.Member,
@@ -304,6 +308,7 @@ func (m *Core) open() error {
 		FlushLogEntries: m.o.Sizes.FlushLogEntries,
 		KeepLogBytes:    m.o.Sizes.KeepLogBytes,
 		SnapshotTables:  m.o.Sizes.SnapshotTables,
+		AwaitsSnapshot:  keyless,
 		Sweeping:        m.o.Sweeping,
 		Stores:          stores,
 		Checker:         adviser{m.guard, m},

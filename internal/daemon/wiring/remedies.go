@@ -38,6 +38,7 @@ var waysOut = []struct {
 	{errFilesLost, []*remedy.Remedy{remedy.Rejoin, remedy.Replace, remedy.Restore}},
 	{takeover.ErrDamaged, []*remedy.Remedy{remedy.Restore}},
 	{takeover.ErrQuarantined, []*remedy.Remedy{remedy.Restore}},
+	{takeover.ErrKeyless, []*remedy.Remedy{remedy.Restore}},
 	{errRecoveryStuck, []*remedy.Remedy{remedy.StartEmpty}},
 	{errRecoveryBegun, []*remedy.Remedy{remedy.StartEmpty}},
 }

@@ -39,6 +39,10 @@ func (m *Core) openMember() error {
 	if err = m.openData(); err == nil && !fresh {
 		m.markEarlierRestore()
 	}
+	if err == nil && m.config.ForceNewCluster && m.marks.Quarantine.AwaitsSnapshot() {
+		return fmt.Errorf("--force-new-cluster cannot use this member, because %s; nothing was changed: "+
+			"leave the flag out, and use another survivor", m.marks.Quarantine.Cause)
+	}
 	if err == nil && m.config.ForceNewCluster && m.storeDamaged {
 		// It could not apply the removal of the others. With those entries in its log, it would also deny its vote to members that return.
 		return fmt.Errorf("--force-new-cluster cannot use this member; nothing was changed: leave the flag out, "+

@@ -59,6 +59,9 @@ func (s *Stopped) Examine(ctx context.Context, network survey.Network) (f takeov
 	if plan := m.marks.Recovery; plan.ID != 0 && !m.recoveryWaits() {
 		return f, errRecoveryBegun
 	}
+	if m.marks.Quarantine.AwaitsSnapshot() {
+		return f, takeover.ErrKeyless
+	}
 	if m.marks.Quarantine.Cause != "" {
 		return f, fmt.Errorf("%w (%s)", takeover.ErrQuarantined, m.marks.Quarantine.Cause)
 	}

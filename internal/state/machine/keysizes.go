@@ -64,6 +64,7 @@ type KeyCount struct {
 const (
 	flagCounted = 1 << iota
 	flagCovered
+	flagPassesCovered // only in a placeholder: the store that it has replaced had keys, and was covered
 )
 
 const keySizesVersion = 1
@@ -82,8 +83,12 @@ func (c KeyCount) flags() (flags uint32) {
 
 // appendRecord appends the record of c at a revision to an empty dst.
 func (c KeyCount) appendRecord(dst []byte, revision ident.Revision) []byte {
+	return c.appendRecordWith(dst, revision, c.flags())
+}
+
+func (c KeyCount) appendRecordWith(dst []byte, revision ident.Revision, flags uint32) []byte {
 	dst = codec.AppendUint64s(append(dst, keySizesVersion), uint64(revision))
-	dst = binary.BigEndian.AppendUint32(dst, c.flags())
+	dst = binary.BigEndian.AppendUint32(dst, flags)
 	return codec.Seal(codec.AppendUint64s(dst, uint64(c.Bytes), uint64(c.LeasedKeys), uint64(c.LeasedBytes)))
 }
 
@@ -165,11 +170,23 @@ func (m *Machine) SetCovered() {
 	m.keys.mu.atOpen.Covered = true
 }
 
-// InheritCovered copies KeyCount.Covered from the machine that m replaces, and stores it without a flush. A store
-// without keys passes nothing on: any disk has room for their deletion, also that of a member that is just joining.
+// passesCovered reports whether the store that replaces this one is Covered. A store without keys passes nothing on:
+// any disk has room for their deletion, also that of a member that is just joining. A placeholder passes on what the
+// store before it would have.
+func (m *Machine) passesCovered() (bool, error) {
+	if c := m.KeyCount(); c.Keys > 0 {
+		return c.Covered, nil
+	}
+	record, _, err := store.Get(m.db, keySizesKey, "read the sizes of the keys")
+	r := codec.Open(record, keySizesVersion)
+	_, flags := r.Uint64(), r.Uint32()
+	return !r.Failed && flags&flagPassesCovered != 0, err
+}
+
+// InheritCovered copies KeyCount.Covered from the machine that m replaces, and stores it without a flush.
 func (m *Machine) InheritCovered(from *Machine) error {
-	if c := from.KeyCount(); !c.Covered || c.Keys == 0 {
-		return nil
+	if covered, err := from.passesCovered(); !covered {
+		return err
 	}
 	m.SetCovered()
 	b := m.db.NewBatch()

@@ -75,7 +75,7 @@ func (s *Store) EtcdHash(ctx context.Context, rev, compacted ident.Revision) (Ha
 // cluster has been upgraded to store them, and Holdfast's own hash before. All members switch at the same entry of the
 // log.
 func (s *Store) AnswerHashKV(ctx context.Context, rev ident.Revision) (Hashed, error) {
-	if err := s.db.Enter(); err != nil {
+	if err := s.db.EnterForKeys(); err != nil {
 		return Hashed{}, err
 	}
 	defer s.db.Leave()

@@ -213,7 +213,7 @@ func (s *Store) answer(ctx context.Context, r command.Range, how readOptions) (A
 		if s.hooks.revisionChosen != nil {
 			s.hooks.revisionChosen()
 		}
-		if err := s.db.Enter(); err != nil {
+		if err := s.db.EnterForKeys(); err != nil {
 			return Answer{}, err
 		}
 		it, err := openVersions(s.db, r.Interval)

@@ -46,7 +46,7 @@ type View struct {
 // View returns a snapshot of the store at its current revision. If a compaction passes that revision meanwhile, it
 // tries again. The caller closes the view. The error is a failure of the store.
 func (s *Store) View() (*View, error) {
-	if err := s.db.Enter(); err != nil {
+	if err := s.db.EnterForKeys(); err != nil {
 		return nil, err
 	}
 	for {
@@ -70,7 +70,7 @@ func (s *Store) View() (*View, error) {
 // WholeView is View for a caller that also reads other records than keys, such as leases and users. All records of its
 // snapshot are of the same moment as the keys. It costs one more read than View.
 func (s *Store) WholeView() (*View, error) {
-	if err := s.db.Enter(); err != nil {
+	if err := s.db.EnterForKeys(); err != nil {
 		return nil, err
 	}
 	v := &View{store: s, snapshot: s.db.Snapshot()}

@@ -27,6 +27,13 @@ type Quarantine struct {
 	Cause   string
 }
 
+// CauseCatchUp is the cause in the mark of a placeholder whose member has given up an outdated store to make room for a
+// snapshot. That is no quarantine. Releases up to 0.7.0 take it for one, and their repair fetches the snapshot.
+const CauseCatchUp = "it has deleted its outdated keys to make room for a snapshot, which has not arrived yet"
+
+// AwaitsSnapshot reports whether the mark has CauseCatchUp.
+func (q Quarantine) AwaitsSnapshot() bool { return q.Cause == CauseCatchUp }
+
 const quarantineMagic = "holdfast quarantine"
 
 // maxCauseBytes is the largest length of a cause, which may contain a key of any length. It keeps
@@ -78,7 +85,10 @@ func (d *Dir) Quarantine() (q Quarantine, marked bool, err error) {
 		if q.Cause, err = d.decryptCause(q.Cause); err != nil {
 			return Quarantine{}, false, &Corruption{d.join(quarantineName), lineOffset(content, 4), "the cause cannot be decrypted"}
 		}
-		return q, true, nil
+		// If the switch to such a placeholder has not happened, the current store is whole and right.
+		if !q.AwaitsSnapshot() || q.Store == d.store {
+			return q, true, nil
+		}
 	}
 	if d.options.ReadOnly {
 		return Quarantine{}, false, nil

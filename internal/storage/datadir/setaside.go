@@ -94,3 +94,26 @@ func (d *Dir) SetAsideCopies() (paths []string, err error) {
 	}
 	return paths, err
 }
+
+// SetAsideBytes returns the size of the files in those folders, without what cannot be read. It may run concurrently
+// with any other method.
+func (d *Dir) SetAsideBytes() int64 { return d.bytesBelow(d.join(removedName), maxSetAsideDepth) }
+
+// maxSetAsideDepth covers removed/ID/store-N/incoming, and ends a loop of symbolic links.
+const maxSetAsideDepth = 4
+
+// bytesBelow returns the size of the files in a directory, down to a depth of directories.
+func (d *Dir) bytesBelow(dir string, depth int) (bytes int64) {
+	names, _ := d.fs.List(dir)
+	for _, name := range names {
+		path := d.fs.PathJoin(dir, name)
+		switch info, err := d.fs.Stat(path); {
+		case err != nil:
+		case !info.IsDir():
+			bytes += info.Size()
+		case depth > 1:
+			bytes += d.bytesBelow(path, depth-1)
+		}
+	}
+	return bytes
+}

@@ -17,6 +17,8 @@ type readers struct {
 	n atomic.Int64
 	// none gets a value when n has fallen to 0. It has room for one.
 	none chan struct{}
+
+	placeholder atomic.Bool // see MarkPlaceholder
 }
 
 const readersRejected = -1 << 62
@@ -29,6 +31,18 @@ func (db *DB) Enter() error {
 	}
 	db.readers.n.Add(-1)
 	return ErrReplaced
+}
+
+// MarkPlaceholder makes EnterForKeys fail. It is for a store that has the revision of a member, but not its keys.
+func (db *DB) MarkPlaceholder() { db.readers.placeholder.Store(true) }
+
+// EnterForKeys is Enter for a reader of keys. A call that was admitted before the member gave up its store may come
+// here afterwards, and must not take the placeholder for a store in which all keys are deleted.
+func (db *DB) EnterForKeys() error {
+	if db.readers.placeholder.Load() {
+		return ErrReplaced
+	}
+	return db.Enter()
 }
 
 // Leave ends the registration made by Enter.

@@ -393,6 +393,9 @@ func (d *disk) GetDiskUsage(string) (vfs.DiskUsage, error) {
 		total = d.mu.capacity
 	}
 	free := max(total-d.mu.used, 0)
+	if room := d.w.o.StoreRoom; room > 0 {
+		free = min(free, max(room-storeBytes(d.mu.root, false, map[*inode]bool{}), 0))
+	}
 	return vfs.DiskUsage{AvailBytes: uint64(free), TotalBytes: uint64(total), UsedBytes: uint64(total - free)}, nil
 }
 

@@ -33,6 +33,9 @@ import (
 
 // host is a machine for one member, with a disk, a clock and a place in the network.
 type host struct {
+	reached ident.Index // the highest index that a store of its member has had
+	keyless bool        // its member has given up its store
+
 	w      *World
 	number int
 	name   string

@@ -67,8 +67,11 @@ func (w *World) observeMember(h *host) (changed bool) {
 		return false
 	}
 	n := l.handler()
-	status := n.Status()
+	status, keyless := n.Status(), n.Keyless()
 	state := n.Replica.Machine().State()
+	if w.observeStore(h, state.Position.Index, keyless); keyless {
+		return false // a placeholder has no state that the checkers could compare
+	}
 	s := &h.seen
 	now := check.Applied{
 		Member: h.id, Life: l.number, Position: state.Position, Commit: status.Index, Revision: state.Revision,

@@ -49,6 +49,8 @@ type Options struct {
 	Recoveries bool
 	// Reclaims lets the members free space by themselves, and makes some values large.
 	Reclaims bool
+	// StoreRoom, if not 0, is the room that each disk reports for the stores of its member; see cramped.go.
+	StoreRoom int64
 	// Tune changes the settings of every member. It may be nil.
 	Tune func(*config.Config)
 	// Keys returns the master keys of a host's member, or nil for a plain member. Keys may be nil.

@@ -4,16 +4,14 @@ import (
 	"context"
 	"time"
 
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-
 	"holdfast/internal/feature/diagnose/keyspace"
 	"holdfast/internal/holdfastpb"
 )
 
 // Growth serves Overview.Get with only_growth. It looks at the last hour, and only at keys that the caller may read.
 func (b *Service) Growth(ctx context.Context) (*holdfastpb.OverviewResponse, error) {
-	if b.host.RefusesData() { // the rest of the overview is served in quarantine too
-		return nil, rpctypes.ErrGRPCCorrupt
+	if err := b.host.CheckData(); err != nil { // the rest of the overview is served in quarantine too
+		return nil, err
 	}
 	dominant := func(t *keyspace.Traffic) *holdfastpb.KeyGrowth {
 		found := t.Dominant([]byte("/"))

@@ -11,6 +11,7 @@
 //	X2  At most one snapshot is sent to a member at a time. A wrong state is never sent.
 //	X3  raft learns of a snapshot only when its store is complete, and has the announced position and configuration.
 //	X4  A store is closed and removed only after its last reader has finished.
+//	X5  A transfer that has run out of space is repeated only with more room, or after a long pause.
 //
 // Use: NewSideStores, NewSender and NewReceiver, then Run, and at the end SideStores.CloseRetired.
 package transfer

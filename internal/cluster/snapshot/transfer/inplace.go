@@ -22,11 +22,11 @@ import (
 //	3  STORE names the placeholder
 //	4  the old store is removed
 //
-// So after a crash at any point the member is in quarantine, and never serves the placeholder or applies to it.
+// So after a crash at any point the member is in quarantine, and never serves the placeholder or applies to it. A
+// member that gives up an outdated store takes the same steps. Its mark has the cause datadir.CauseCatchUp, and covers
+// only the placeholder.
 
 const (
-	// inPlaceShare is the part of the reserve that a refetch in place keeps. The member writes little else meanwhile.
-	inPlaceShare = 4
 	// The leader sends one snapshot to a member at a time, and may not have closed the refused one yet.
 	inPlaceAttempts = 20
 	inPlacePause    = 250 * time.Millisecond
@@ -43,7 +43,7 @@ func (r *Receiver) RefetchInPlace(ctx context.Context, cause string) error {
 		return fmt.Errorf("%w: remove the wrong store to make room: %w", ErrRefetch, err)
 	}
 	for attempt := 1; ; attempt++ {
-		err := r.refetch(ctx, true)
+		err := r.refetch(ctx, toRepairInPlace)
 		if !errors.Is(err, errNotSent) || attempt == inPlaceAttempts {
 			return err
 		}

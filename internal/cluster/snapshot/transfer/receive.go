@@ -45,12 +45,19 @@ type ReceiverConfig struct {
 	// InstallPlaceholder replaces the member's store by a placeholder, and returns the name of the old one.
 	InstallPlaceholder func(cause string) (old string, err error)
 	Fail               func(error) // stops the member
+
+	// Keyless reports that the member has given up its outdated store. It then adopts any snapshot.
+	Keyless func() bool
+	// KeyBytes returns the disk space that the member frees if it gives up its store.
+	KeyBytes func() int64
 }
 
 // Receiver holds the snapshots that are being received or wait for their adoption. Any goroutine may call its methods.
 type Receiver struct {
-	c      ReceiverConfig
-	noRoom atomic.Pointer[error] // why the last chunk that arrived did not fit on the disk, or nil
+	c        ReceiverConfig
+	shortage atomic.Pointer[Shortage] // see room.go
+	failed   failedTransfer
+	underWay atomic.Int32 // snapshots between their offer and their adoption or their end
 
 	mu struct {
 		sync.Mutex
@@ -80,6 +87,7 @@ type Incoming struct {
 	id       uint64   // id of the snapshot
 	refetch  *refetch // set if this member asked for the snapshot; nil if raft did
 	path     string   // of the new store
+	keepFree uint64   // the disk space that it must leave
 
 	arrived   atomic.Uint64 // bytes in the new store, including those left by earlier transfers
 	expected  atomic.Uint64 // approximate total; 0 while it is unknown
@@ -124,8 +132,8 @@ func (r *Receiver) Accept(from ident.MemberID, m *raftpb.Message, id uint64) (_ 
 	switch {
 	case r.mu.closed:
 		return nil, nodeerror.ErrStopped
-	case in.refetch == nil && in.At.Index <= status.Commit:
-		// Only a refetch, which replaces a wrong state, is of use without newer entries.
+	case !in.Requested() && in.At.Index <= status.Commit:
+		// Without newer entries, a snapshot is of use only to replace a wrong state or a placeholder.
 		// raft answers the sender with this member's progress.
 		r.c.Late(m)
 		return nil, errSnapshotLate
@@ -201,11 +209,11 @@ func (in *Incoming) prepare() (err error) {
 		in.mu.ended = err
 		return err
 	}
-	o := snapshot.BuilderOptions{TableBytes: r.c.TableBytes, Partial: in.mu.partial}
-	o.CheckVersion = machine.RefuseNewer
-	o.Reserve = uint64(r.c.Space().SnapshotReserve)
-	if in.refetch != nil && in.refetch.inPlace {
-		o.Reserve, o.TryAnySize = r.c.Reserve/inPlaceShare, true
+	r.underWay.Add(1)
+	in.keepFree = in.reserve()
+	o := snapshot.BuilderOptions{
+		TableBytes: r.c.TableBytes, Partial: in.mu.partial, CheckVersion: machine.RefuseNewer,
+		Reserve: in.keepFree, TryAnySize: true, // checkRoom knows the size better
 	}
 	want := snapshot.Expected{ID: in.id, Cluster: r.c.Identity.Cluster, Position: in.At}
 	in.mu.builder = snapshot.NewBuilder(r.c.Stores.fs, in.path, r.c.Identity, want, o)
@@ -230,14 +238,12 @@ func (in *Incoming) Write(number uint64, chunk []byte) error {
 		return errSnapshotReplaced
 	}
 	in.receiver.c.Bytes.Add(float64(len(chunk)))
-	err := in.mu.builder.Write(number, chunk)
+	err := in.explainNoRoom(in.mu.builder.Write(number, chunk))
+	if err == nil && number == 0 {
+		err = in.checkRoom(false)
+	}
 	in.expected.Store(in.mu.builder.Header().Bytes)
 	in.arrived.Store(in.mu.builder.Bytes())
-	var noRoom *error
-	if errors.Is(err, snapshot.ErrNoRoom) {
-		noRoom = new(err)
-	}
-	in.receiver.noRoom.Store(noRoom)
 	in.failIfNewer(err)
 	return err
 }
@@ -247,18 +253,6 @@ func (in *Incoming) failIfNewer(err error) {
 	if errors.Is(err, machine.ErrNewerMachine) {
 		in.receiver.c.Fail(err)
 	}
-}
-
-// MissingRoom says why the disk keeps the member from receiving the cluster's data, or is empty.
-func (r *Receiver) MissingRoom(hasData bool) string {
-	if refusal := r.noRoom.Load(); refusal != nil {
-		return (*refusal).Error()
-	}
-	// A full member takes no entries, so it may not even be offered a snapshot. One with data may need none.
-	if v := r.c.Space(); v.DiskFull && !hasData {
-		return v.Reason()
-	}
-	return ""
 }
 
 // Finish completes the new store, opens it, and tells raft.
@@ -348,12 +342,14 @@ func (in *Incoming) end(why error) {
 	} else {
 		in.receiver.c.Stores.Retire(in.Name, nil)
 	}
+	in.receiver.underWay.Add(-1)
 	in.refetch.finish(why)
 }
 
 // drop removes a complete store that is not adopted.
 func (in *Incoming) drop() {
 	in.receiver.c.Stores.Retire(in.Name, in.Machine)
+	in.receiver.underWay.Add(-1)
 	in.refetch.finish(errSnapshotReplaced)
 }
 
@@ -365,7 +361,7 @@ func (r *Receiver) Declined(in *Incoming) (adopt bool) {
 	if r.mu.complete[in.At] != in {
 		return false
 	}
-	if in.refetch != nil {
+	if in.Requested() {
 		return true
 	}
 	delete(r.mu.complete, in.At)
@@ -387,11 +383,18 @@ func (r *Receiver) Claim(at ident.Position) (*Incoming, error) {
 	return in, nil
 }
 
-// Requested reports whether this member has asked for the snapshot with Refetch.
-func (in *Incoming) Requested() bool { return in.refetch != nil }
+// Requested reports whether this member wants the snapshot even if raft does not: it has asked for it, or has no keys.
+func (in *Incoming) Requested() bool { return in.refetch != nil || in.receiver.c.Keyless() }
+
+// Repairs reports whether this member has asked for the snapshot to replace a wrong state.
+func (in *Incoming) Repairs() bool { return in.refetch != nil && in.refetch.purpose != toCatchUp }
 
 // Adopted is called when the store of a claimed snapshot is the current one.
-func (in *Incoming) Adopted() { in.refetch.finish(nil) }
+func (in *Incoming) Adopted() {
+	in.receiver.shortage.Store(nil)
+	in.receiver.underWay.Add(-1)
+	in.refetch.finish(nil)
+}
 
 // Reject removes the store of a claimed snapshot that cannot be adopted.
 func (in *Incoming) Reject(why error) {

@@ -26,11 +26,20 @@ const callSnapshotVersion = 1
 // ErrRefetch means that the leader's state could not be adopted. The member keeps its own.
 var ErrRefetch = errors.New("the state of the leader could not be fetched")
 
+// purpose says why a member asks for a snapshot. The room that it must leave depends on that.
+type purpose uint8
+
+const (
+	toRepair purpose = iota
+	toRepairInPlace
+	toCatchUp
+)
+
 // refetch is a request of this member for a snapshot.
 type refetch struct {
 	id      uint64
 	from    ident.MemberID
-	inPlace bool
+	purpose purpose
 	offered atomic.Bool // it was offered; from then on the transport completes it or gives it up
 	once    sync.Once
 	done    chan error
@@ -51,13 +60,22 @@ func (r *refetch) finish(err error) {
 // meantime the member continues to store the log, to vote, and to apply entries unless its store
 // is damaged. The log is not truncated. The errors are ErrNoLeader, ErrTooManyRequests if another
 // Refetch is running, ErrRefetch with the reason, ErrStopped, and that of ctx.
-func (r *Receiver) Refetch(ctx context.Context) error { return r.refetch(ctx, false) }
+func (r *Receiver) Refetch(ctx context.Context) error { return r.refetch(ctx, toRepair) }
+
+// Ask is Refetch for a member that is behind, and to which raft may send no snapshot. The error is ErrTooManyRequests
+// while one is under way.
+func (r *Receiver) Ask(ctx context.Context) error {
+	if r.underWay.Load() > 0 {
+		return fmt.Errorf("%w: a snapshot is under way", nodeerror.ErrTooManyRequests)
+	}
+	return r.refetch(ctx, toCatchUp)
+}
 
 // errNotSent means that the leader has not agreed to send a snapshot.
 var errNotSent = errors.New("no snapshot was sent by member")
 
-// refetch is Refetch. inPlace says that the old store has made room already; see inplace.go.
-func (r *Receiver) refetch(ctx context.Context, inPlace bool) error {
+// refetch is Refetch for any purpose.
+func (r *Receiver) refetch(ctx context.Context, why purpose) error {
 	status := r.c.Raft()
 	switch {
 	case r.c.Stores.dir == nil:
@@ -72,7 +90,7 @@ func (r *Receiver) refetch(ctx context.Context, inPlace bool) error {
 		r.mu.Unlock()
 		return fmt.Errorf("%w: the state is being fetched already", nodeerror.ErrTooManyRequests)
 	}
-	asked := &refetch{id: r.c.NewID(), from: status.Leader, inPlace: inPlace, done: make(chan error, 1)}
+	asked := &refetch{id: r.c.NewID(), from: status.Leader, purpose: why, done: make(chan error, 1)}
 	r.mu.refetch = asked
 	r.mu.Unlock()
 	defer func() {

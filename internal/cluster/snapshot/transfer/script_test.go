@@ -150,6 +150,8 @@ func newScene(t *testing.T) script.Subject {
 		Complete: func(in *Incoming) { s.printf("raft gets the complete %s", in.Name) },
 		Late:     func(*raftpb.Message) { s.printf("raft gets the message alone") },
 		Fail:     func(err error) { t.Error(err) },
+		Keyless:  func() bool { return false },
+		KeyBytes: func() int64 { return 0 },
 	})
 	var running sync.WaitGroup
 	running.Go(func() { Run(s.sender, s.receiver) })

@@ -147,6 +147,7 @@ func (s *Sender) take(m *raftpb.Message, id uint64) (*outgoingSnapshot, error) {
 	m = proto.Clone(m).(*raftpb.Message)
 	m.Snapshot = &raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{
 		ConfState: source.ConfState(), Index: new(uint64(at.Index)), Term: new(uint64(at.Term))}}
+	announceSize(m, source.DiskBytes())
 	// raft takes over a configuration change before the store does. Until then the snapshot would
 	// not list the new member, which would therefore discard it.
 	if !inConfState(source.ConfState(), to) {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -50,6 +51,7 @@ type SideStores struct {
 	dir     *Stores // nil if the member has no directory for snapshots
 	fs      vfs.FS
 	closing mailbox.Mailbox[*retiredStore]
+	retired atomic.Int32 // stores that are retired and not removed yet
 
 	unfinished struct { // see unfinished.go
 		sync.Mutex
@@ -87,7 +89,23 @@ type retiredStore struct {
 
 // Retire hands a store over to be closed and removed when its last reader has finished.
 func (st *SideStores) Retire(name string, m *machine.Machine) {
+	st.retired.Add(1)
 	st.closing.Put(&retiredStore{name, m})
+}
+
+// any reports whether there is an unfinished or a retired store.
+func (st *SideStores) any() bool {
+	st.unfinished.Lock()
+	defer st.unfinished.Unlock()
+	return st.unfinished.name != "" || st.retired.Load() > 0
+}
+
+// removedBytes returns the size of the files of earlier members that the data directory keeps.
+func (st *SideStores) removedBytes() int64 {
+	if st.dir == nil {
+		return 0
+	}
+	return st.dir.Dir.SetAsideBytes()
 }
 
 // remove closes and removes a retired store unless it has readers. It reports whether the store is
@@ -96,6 +114,7 @@ func (st *SideStores) remove(r *retiredStore) bool {
 	if !r.close() {
 		return false
 	}
+	defer st.retired.Add(-1)
 	defer st.dir.lock()()
 	if err := st.dir.Dir.RemoveStore(r.name); err != nil {
 		st.c.Logger.Warn("an old store could not be removed; the next start tries again",

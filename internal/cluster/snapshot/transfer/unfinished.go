@@ -47,12 +47,11 @@ func (st *SideStores) nextDir() (name, path string, left *snapshot.Partial, err 
 func (st *SideStores) keepUnfinished(name string) {
 	u := &st.unfinished
 	u.Lock()
-	before := u.name
-	u.name, u.since = name, st.c.Clock.Now()
-	u.Unlock()
-	if before != "" && before != name {
-		st.Retire(before, nil)
+	defer u.Unlock()
+	if u.name != "" && u.name != name {
+		st.Retire(u.name, nil)
 	}
+	u.name, u.since = name, st.c.Clock.Now()
 }
 
 // RemoveUnfinished removes the directory that is kept for the next snapshot, if there is one.

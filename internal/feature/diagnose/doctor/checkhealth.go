@@ -21,6 +21,10 @@ func (s *state) cannotServe() bool {
 // checkFault reports a member that cannot serve. It needs only the member's metrics.
 func checkFault(r *findingList, m *member) {
 	switch fault, free := m.metrics.fault, m.metrics.freeBytes; {
+	case m.metrics.snapshotLacks.above(0):
+		r.add("member-disk-full", m, "space", m.roomForSnapshot())
+	case fault == health.NoKeys, fault == health.NoRoom: // the latter stays until the snapshot has arrived
+		r.addAdvised("member-stalled", adviceSnapshotArrives, m, "reason", "it is behind, and waits for a snapshot")
 	case fault == health.DiskFull && free.known:
 		r.add("member-disk-full", m, "space", phrase{size(free.value), " free"})
 	case fault == health.DiskFull:
@@ -28,6 +32,15 @@ func checkFault(r *findingList, m *member) {
 	case m.cannotServe():
 		r.add("member-stalled", m, "reason", health.State{Fault: fault}.Reason())
 	}
+}
+
+// roomForSnapshot says what a member lacks that cannot catch up.
+func (m *member) roomForSnapshot() phrase {
+	text := phrase{"it needs ", sizeAtLeast(m.metrics.snapshotLacks.value), " more for a snapshot"}
+	if removed := m.metrics.removedBytes; removed.above(0) {
+		text = append(text, ", while removed/ in the data directory takes ", size(removed.value))
+	}
+	return text
 }
 
 // checkHealth reports members that have stalled, and cut links between members that run.
@@ -53,11 +66,13 @@ func checkHealth(r *findingList, members []*member) {
 	}
 }
 
-// writesStall reports whether the voters that run are a majority only together with some whose log has stalled.
+// writesStall reports whether the voters that run are a majority only together with some that take no entries.
 func (f *facts) writesStall() bool {
 	stalls := func(id ident.MemberID) bool {
-		m, stalling := f.member(uint64(id)), []health.Fault{health.LogStalled, health.LoopStalled, health.DiskFull}
-		return m.responded() && slices.Contains(stalling, m.metrics.fault) || m.hearsay.lackingRoom != ""
+		m := f.member(uint64(id))
+		fault := m.metrics.fault
+		takesNoEntries := fault == health.LogStalled || fault == health.LoopStalled || fault.OfSpace()
+		return m.responded() && takesNoEntries || m.hearsay.lackingRoom != ""
 	}
 	works := func(id ident.MemberID) bool { return f.isUp(id) && !stalls(id) }
 	voters := f.voters()

@@ -59,6 +59,18 @@ func TestMissingRoom(t *testing.T) {
 		"The member m1 needs 7.4 MB more disk space to remove compacted data.")
 }
 
+// A member that cannot catch up names the space that it lacks, and what removed/ takes.
+func TestNoRoomForASnapshot(t *testing.T) {
+	t.Parallel()
+	c := model{{id: 1, running: true, index: 10}}
+	o := c.overview(c[0])
+	o.Members[0].Metrics = `holdfast_health_fault{fault="no-room-for-snapshot"} 1` +
+		"\nholdfast_snapshot_missing_bytes 7310000\nholdfast_snapshot_removed_bytes 20000000\n"
+	expect(t, Summarize(o, nil).Findings, "member-disk-full",
+		"The disk of the member m1 has run out of space or inodes (it needs 7.4 MB more for a snapshot, "+
+			"while removed/ in the data directory takes 20 MB).")
+}
+
 // A disk without the room for deletions is a finding, and so are the leases that wait for that room.
 func TestNoRoomToDelete(t *testing.T) {
 	t.Parallel()

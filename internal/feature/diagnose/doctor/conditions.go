@@ -318,6 +318,8 @@ var directoryConditions = []condition{
 		adviceDiverged, nil},
 	{"quarantine-mark", Error, "The member was put into quarantine: {cause}.",
 		"Start it with the others. \"holdfast status\" then names the next step.", nil},
+	{"keyless-mark", Error, "The member has deleted its outdated keys to make room for a snapshot, and has none yet.",
+		"Start it with the others. It then fetches the snapshot by itself.", nil},
 	{"directory-open", Warning, "The data directory {path} is open to other users: its mode is {mode}.",
 		onlyTheManual, nil},
 	{"wrong-owner", Warning, "{path} is owned by uid {owner}, but the data directory by {user}.",

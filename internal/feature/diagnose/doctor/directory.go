@@ -97,6 +97,8 @@ func (d *directoryCheck) run() {
 		d.addError(err)
 	case marks.Divergence != "":
 		d.add("diverged-mark", "cause", marks.Divergence)
+	case marks.Quarantine.AwaitsSnapshot():
+		d.add("keyless-mark")
 	case marks.Quarantine.Cause != "":
 		d.add("quarantine-mark", "cause", marks.Quarantine.Cause)
 	}

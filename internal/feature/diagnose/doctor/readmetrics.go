@@ -63,6 +63,7 @@ type metrics struct {
 
 	freeBytes, diskBytes, reserve, liveBytes, quota maybe[int64]
 	setAside, uncovered, reclaimLacks, pinned       maybe[int64]
+	snapshotLacks, removedBytes                     maybe[int64]
 	leasesPostponed                                 maybe[int64]
 	lacking                                         space.Cause // it counts only if uncovered is known
 	diskLeft, quotaLeft                             maybe[time.Duration]
@@ -166,6 +167,8 @@ func readMetrics(s samples) metrics {
 		setAside:        s.integer("holdfast_space_set_aside_bytes"),
 		uncovered:       s.integer("holdfast_space_uncovered_bytes"),
 		reclaimLacks:    s.integer("holdfast_reclaim_missing_bytes"),
+		snapshotLacks:   s.integer("holdfast_snapshot_missing_bytes"),
+		removedBytes:    s.integer("holdfast_snapshot_removed_bytes"),
 		pinned:          s.integer("holdfast_pinned_bytes"),
 		leasesPostponed: s.integer("holdfast_leases_postponed"),
 		diskLeft:        s.duration("holdfast_space_left_seconds", "limit", "disk"),

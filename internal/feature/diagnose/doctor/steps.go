@@ -136,10 +136,12 @@ const adviceNoLocalServer = "{remedy:start-server}\n" +
 
 // The member may have missed more than fits. The others then cannot free its disk, and it cannot give them a quorum.
 const adviceMemberDiskFull = "Free space on the disk of its data directory and of --wal-dir, or enlarge it. " +
-	"The member then catches up by itself, for which it may need room for a second store. " +
-	"Then check again: \"holdfast status\".\n" +
+	"The member then catches up by itself. Then check again: \"holdfast status\".\n" +
 	"If other members are down, start them. They can have a quorum without this member.\n" +
 	"If the disk cannot grow, see {manual}."
+
+const adviceSnapshotArrives = "Keep the other members running. The member serves again by itself when the snapshot " +
+	"has arrived. Then check again: \"holdfast status\"."
 
 const adviceRoomToDelete = "A large deletion can stop the member {name} until you free {missing} on its disk, " +
 	"or enlarge it. If you cannot, delete only in small parts. See {manual}."

@@ -36,8 +36,10 @@ type Stopped struct {
 // the member does not know as committed, because clients may have been told of their success.
 // withoutLog writes only what the store has, for a member whose log is lost.
 func ExportStopped(ctx context.Context, d *datadir.Dir, path string, withoutLog bool) (Stopped, error) {
-	if _, quarantined, err := d.Quarantine(); err != nil {
+	if mark, quarantined, err := d.Quarantine(); err != nil {
 		return Stopped{}, err
+	} else if mark.AwaitsSnapshot() {
+		return Stopped{}, errors.New("this member has no keys, because " + mark.Cause + ": use another member")
 	} else if quarantined {
 		return Stopped{}, errors.New("the store of this member is in quarantine, because it is damaged or differs from those of the others: use another member")
 	}

@@ -40,6 +40,11 @@ func (a *Archiver) openSnapshot(ctx context.Context) (*snapshot, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := h.DB.EnterForKeys(); err != nil { // a majority may confirm the store that replaces a placeholder
+		h.Release()
+		return nil, err
+	}
+	h.DB.Leave()
 	snap := &snapshot{store: h, Snapshot: h.DB.Snapshot(), takenAt: a.Clock.Wall()}
 	err = snap.read()
 	if err == nil {

@@ -62,7 +62,7 @@ func (b *Backup) SameCluster(mark uint64) bool {
 // Reasons for a whole backup, for people to read.
 const (
 	backupOfOther = "the cluster does not know the last backup: it was restored or rolled back since, or hundreds of other backups were taken"
-	backupPurged  = "the member was purged since the last backup, which may hold deleted values"
+	backupPurged  = "the member was purged or has received a snapshot since the last backup, which may hold deleted values"
 	backupTooOld  = "more history was compacted since the last backup than is retained for backups"
 )
 

@@ -88,6 +88,8 @@ var (
 	ErrQuarantined = errors.New("the store of this member is in quarantine: recover from another survivor")
 	ErrDamaged     = errors.New("the store of this member is damaged: recover from another survivor")
 	ErrNewer       = errors.New("another copy may have newer data")
+	ErrKeyless     = errors.New("this member has no keys, because " + datadir.CauseCatchUp +
+		": recover from another survivor")
 )
 
 // Decide returns the proposal for a recovery, or why there must be none.
