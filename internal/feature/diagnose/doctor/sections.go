@@ -21,7 +21,7 @@ var sections = []struct {
 }{
 	{"operations/troubleshooting.md#requests-are-slow", []string{
 		"member-lagging", "apply-behind", "slow-apply", "proposals-pending"}},
-	{"operations/troubleshooting.md#a-minority-of-the-members-is-lost", []string{"member-silent"}},
+	{"operations/troubleshooting.md#a-minority-of-the-members-is-lost", []string{"member-silent", "syncs-off"}},
 	{"operations/troubleshooting.md#a-member-crashes-repeatedly", []string{"repeated-crashes"}},
 	{"operations/troubleshooting.md#no-member-answers", []string{
 		"no-endpoint-answers", "peer-port", "tls-expected", "plain-expected", "check-failed"}},
@@ -39,7 +39,8 @@ var sections = []struct {
 		"alarm-no-space", "reclaim-blocked", "disk-filling", "growing-prefix", "history-fills-disk",
 		"little-disk-space", "no-room-to-delete", "expiry-postponed"}},
 	{"operations/troubleshooting.md#a-member-refuses-to-start", []string{
-		"cluster-mismatch", "directory-disowned", "start-refused", "data-nearby"}},
+		"directory-disowned", "start-refused", "data-nearby"}},
+	{"operations/troubleshooting.md#two-clusters", []string{"cluster-mismatch", "foreign-peer"}},
 	{"operations/alerts.md#etcdinsufficientmembers", []string{"no-quorum"}},
 	{"operations/alerts.md#etcdnoleader", []string{"no-leader"}},
 	{"operations/alerts.md#etcdhighnumberofleaderchanges", []string{
@@ -49,7 +50,6 @@ var sections = []struct {
 	{"operations/alerts.md#etcddatabasequotalowspace", []string{"near-quota", "quota-filling"}},
 	{"operations/alerts.md#holdfastlinklost", []string{"link-cut", "peer-detour"}},
 	{"operations/alerts.md#holdfastmemberunhealthy", []string{"member-stalled"}},
-	{"operations/alerts.md#holdfasttwoclusters", []string{"foreign-peer"}},
 	{"operations/alerts.md#holdfastarchivetrial", []string{"archive-untrue"}},
 	{"operations/cluster.md#machines-get-new-addresses", []string{
 		"member-moved", "address-taken", "peer-url-outdated"}},
@@ -98,5 +98,4 @@ var sections = []struct {
 	{"migration.md#in-etcds-directory", []string{"etcd-directory", "etcd-copy"}},
 	{"limits.md", []string{"oversized-value", "slow-watchers"}},
 	{"operations/sizing.md#your-own-case", []string{"many-leases"}},
-	{"configuration.md#unsafe-feature", []string{"syncs-off"}},
 }
