@@ -23,7 +23,8 @@ import (
 )
 
 // TestAbsentMemberReturnsIntegration checks the guarantee on one random fill after another: while the others are an
-// up-to-date quorum, a member with an equal disk catches up by itself (integrity.G5). HOLDFAST_RETURNS sets their number.
+// up-to-date quorum, a member with an equal disk catches up by itself (integrity.G5).
+// HOLDFAST_RETURNS sets their number.
 func TestAbsentMemberReturnsIntegration(t *testing.T) {
 	for round := range servertest.FromEnv(t, "HOLDFAST_RETURNS", 4) {
 		membertest.RunVirtual(t, fmt.Sprint(round), func(t *testing.T) { absentMemberReturns(t, int(round)) })
@@ -322,7 +323,9 @@ func TestPowerCutsWhileGivingUpAStore(t *testing.T) {
 			time.Sleep(10 * time.Second)
 			if keyless := step == 3 || step == 4; stale.Starting() != keyless {
 				t.Fatalf("after step %d, the start without a leader waits: %v", step, !keyless)
-			} else if step < 3 && (stale.Await() != nil || stale.Node().Corrupt() || stale.Node().Applied().LiveKeys < keys) {
+			}
+			hasKeys := func() bool { return !stale.Node().Corrupt() && stale.Node().Applied().LiveKeys >= keys }
+			if step < 3 && (stale.Await() != nil || !hasKeys()) {
 				t.Fatalf("after step %d, the member does not serve its old keys", step)
 			}
 			c.Start(c.Others(stale)...)

@@ -168,7 +168,8 @@ func (c *equalDisks) add() (refused bool) {
 // fill adds keys until the leader's store takes so many percent of its disk, or the cluster refuses them for good.
 func (c *equalDisks) fill(percent int64) {
 	leader := c.Leader()
-	for refusals := 0; refusals < 10 && int64(leader.Node().Replica.Machine().DB().Usage())*100 < percent*equalDiskBytes; {
+	taken := func() int64 { return int64(leader.Node().Replica.Machine().DB().Usage()) }
+	for refusals := 0; refusals < 10 && taken()*100 < percent*equalDiskBytes; {
 		if refusals++; !c.add() {
 			refusals = 0
 		}

@@ -13,6 +13,7 @@ var sleepers = map[string]string{
 	"internal/api/grpcserver/waits_test.go": "a client with a real socket pauses for longer than a timeout; a longer pause is as good",
 
 	"internal/cli/admin/archive_test.go":                   onlyInBubbles,
+	"internal/daemon/equaldisks_test.go":                   onlyInBubbles,
 	"internal/daemon/incidents_test.go":                    onlyInBubbles,
 	"internal/daemon/onefulldisk_test.go":                  onlyInBubbles,
 	"internal/daemon/wrongguess_test.go":                   onlyInBubbles,
