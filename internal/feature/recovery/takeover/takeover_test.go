@@ -140,7 +140,7 @@ func TestOverrideCoversOnlyWhatWasShown(t *testing.T) {
 
 // K3: a survivor that knows nothing of an earlier recovery of its history continues above that one's revisions.
 func TestRevisionFollowsClock(t *testing.T) {
-	for _, year := range []int{2026, 2050, lastYear} {
+	for _, year := range []int{2026, 2050, 2087} {
 		f := survivor()
 		f.Now = time.Date(year, 12, 31, 0, 0, 0, 0, time.UTC)
 		for range ident.MaxRecoveries { // each round continues the history of the round before
@@ -169,7 +169,7 @@ func TestWrongClock(t *testing.T) {
 	}{
 		{1970, 20, "cannot be right"},
 		{2024, 20, "cannot be right"},
-		{lastYear + 1, 20, "cannot be right"},
+		{2088, 20, "cannot be right"},
 		{9999, 20, "cannot be right"},
 		{2027, 1 << 60, "ahead of the clock"},
 	} {
