@@ -2,6 +2,7 @@ package daemon_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"net/http"
@@ -18,6 +19,7 @@ import (
 	"holdfast/internal/feature/recovery/takeover"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/crypt/crypttest"
+	"holdfast/internal/storage/store"
 	"holdfast/internal/testkit/membertest"
 	"holdfast/internal/testkit/servertest"
 )
@@ -213,20 +215,34 @@ func TestStaleMembersKeepTheirStores(t *testing.T) {
 	})
 }
 
-// TestStoreIsKeptForUnreadableKeys damages the store of a member that seems up to date. The stale member may have the
-// only other copy, and must keep it.
+// TestStoreIsKeptForUnreadableKeys damages a file of a member that seems up to date, and whose cache has the keys. The
+// stale member may have the only other copy, and must keep it.
 func TestStoreIsKeptForUnreadableKeys(t *testing.T) {
 	membertest.Virtual(t, func(t *testing.T) {
 		c, stale := startWithStaleMember(t, 3)
 		third := c.Others(stale, c.Leader(c.Others(stale)...))[0]
-		third.Node().Peers.HandleCall("hashkv", func(context.Context, string, []byte) ([]byte, error) {
-			return nil, fmt.Errorf("a table is damaged")
-		})
+		_, _, _, err := third.Node().KV().HashKV(t.Context(), 0) // fills the cache
+		if err != nil {
+			t.Fatal(err)
+		}
+		tables, err := third.Node().Replica.Machine().DB().Tables()
+		if err != nil {
+			t.Fatal(err)
+		}
+		f, err := diskOf(third).mem.OpenReadWrite(tables[0].Path, vfs.WriteCategoryUnspecified)
+		if err == nil {
+			_, err = f.WriteAt([]byte("damage"), 10)
+			err = errors.Join(err, f.Close())
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
 		c.Net.HealAll()
 		time.Sleep(time.Minute)
-		if gaveUpStore(stale) || healthOf(stale).Fault != health.NoRoom {
-			t.Errorf("the member has %+v", healthOf(stale))
+		if _, found := errors.AsType[*store.Corruption](third.Err()); !found || gaveUpStore(stale) {
+			t.Errorf("the damaged member has ended with %v, and the stale one has %+v", third.Err(), healthOf(stale))
 		}
+		third.Kill()
 	})
 }
 

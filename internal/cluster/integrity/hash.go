@@ -1,6 +1,7 @@
 package integrity
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,22 +13,55 @@ import (
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
+	"holdfast/internal/storage/store"
 )
 
 // Members compare the hash of their keys at a revision (mvcc.HashKV), as in etcd. Unlike the
 // running digest, the hash also covers what a store has lost after it was written.
 
-// Hash implements node.Checker. It serves the peer call node.CallHash.
+// Hash implements node.Checker. It serves the peer call node.CallHash. Only a member that is about to delete its store
+// asks for revision 0, so the files must be intact too (G5).
 func (g *Guard) Hash(ctx context.Context, request []byte) ([]byte, error) {
 	rev, err := decodeHashRequest(request)
 	if err != nil {
 		return nil, err
 	}
 	h, err := g.hash(ctx, rev)
+	if err == nil && rev == 0 {
+		err = g.checkFiles(ctx)
+	}
 	if err != nil {
 		return nil, err
 	}
 	return appendHashResponse(h), nil
+}
+
+// checkFiles reads all files of the store. A hash does not show their damage if a cache has the keys. Damage stops the
+// member, as it does when a read or the scrubber finds it.
+func (g *Guard) checkFiles(ctx context.Context) error {
+	h, err := g.node.Hold()
+	if err != nil {
+		return err
+	}
+	defer h.Release()
+	tables, err := h.DB.Tables()
+	if err != nil {
+		return err
+	}
+	for _, table := range tables {
+		var interrupted error // CheckTable may report an interrupted read as damage
+		err := h.DB.CheckTable(table, func(int) error {
+			interrupted = cmp.Or(ctx.Err(), h.Err())
+			return interrupted
+		})
+		if _, damage := errors.AsType[*store.Corruption](err); damage && interrupted == nil {
+			g.node.Fail(fmt.Errorf("check the store for a member that catches up: %w", err))
+		}
+		if err != nil {
+			return cmp.Or(interrupted, err)
+		}
+	}
+	return nil
 }
 
 // hash hashes all keys at a revision; 0 means the latest.
