@@ -73,8 +73,12 @@ func TestRemedySwitchSecretIntegration(t *testing.T) {
 		mustPrint(t, putAs(t, "ann", c.path("logins/ann.json")), 0)
 		return status
 	}
+	c.must("certificate", "issue", "root", "--dir="+c.path("old"))
 	mustPrint(t, c.run("secret", "add"), 0, unchecked, "tenant renew")
 	status := spread()
+	mustPrint(t, servertest.Run(t, "", "tenant", "renew", c.path("logins"), "--endpoints="+c.clients[0],
+		"--cacert="+c.path("old/ca.crt"), "--cert="+c.path("old/root.crt"), "--key="+c.path("old/root.key"),
+		"--dial-timeout=30s"), 1, "lacks the new CA")
 	mustPrint(t, status, 0, unchecked)
 	mustPrint(t, c.run(addBob...), 0, "Kept", "tenant renew")
 	renew := printedWords(t, status, `"holdfast (tenant renew) DIRECTORY"`)

@@ -36,6 +36,20 @@ func TestLockOutOfRoot(t *testing.T) {
 	quietly("user delete two" + asOps)
 	declined("user delete ops" + asOps)
 	declined("user revoke-role ops root" + asOps)
+	quietly("user add two:pear" + asOps)
+	quietly("user grant-role two root" + asOps)
+	emptyPassword := func(user string) string {
+		return holdfast("\n", strings.Fields("user passwd --interactive=false "+user+asOps+at)...).is(t, 0).stderr
+	}
+	if said := emptyPassword("two"); said != "" {
+		t.Errorf("ops still has a password, but the command says %s", said)
+	}
+	declined("user delete ops" + asOps) // the empty password of two does not count
+	holdfast("", strings.Fields("tenant add ops"+asOps+at)...).is(t, 0)
+	if got := atTerminal(t, 400, "y\nn\n", strings.Fields("tenant remove ops"+asOps+at)...); got.code != 1 ||
+		!strings.Contains(got.text, warning) {
+		t.Errorf("tenant remove: %+v", got)
+	}
 	quietly("auth disable" + asOps)
 	quietly("user delete ops")
 	got := holdfast("", strings.Fields("auth enable"+at)...).is(t, 0, warning)

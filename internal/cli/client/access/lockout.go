@@ -20,11 +20,28 @@ type loginChange func(before logins.Users) (after logins.Users, matters bool)
 
 func enabling(users logins.Users) (logins.Users, bool) { return users, !users.AuthEnabled }
 
-// losingRoot is the deletion of a user, or the revocation of its role root. The cluster refuses both for the user root.
-func losingRoot(name string) loginChange {
-	return func(users logins.Users) (logins.Users, bool) {
-		return users.WithoutRoot(name), users.AuthEnabled && name != "root" && slices.Contains(users.Roots, name)
+// losingRoot is the deletion of users, or the revocation of their role root. The cluster refuses both for the user root.
+func losingRoot(names ...string) loginChange {
+	return func(users logins.Users) (_ logins.Users, matters bool) {
+		for _, name := range names {
+			if name != "root" && slices.Contains(users.Roots, name) {
+				users, matters = users.WithoutRoot(name), users.AuthEnabled
+			}
+		}
+		return users, matters
 	}
+}
+
+// losingPassword is the change to an empty password, which no member accepts.
+func losingPassword(name string) loginChange {
+	return func(users logins.Users) (logins.Users, bool) {
+		return users.WithoutPassword(name), users.AuthEnabled && slices.Contains(users.Roots, name)
+	}
+}
+
+// ConfirmDeletion warns if nobody could log in as root without these users, and then asks at a terminal.
+func ConfirmDeletion(cmd *cobra.Command, c *connect.Connector, client *clientv3.Client, names []string) error {
+	return confirmLockOut(cmd, c, client, losingRoot(names...))
 }
 
 // requestUnlessLockedOut is Connector.Request for a change after which nobody may be able to log in as root. In that
@@ -58,7 +75,7 @@ func confirmLockOut(cmd *cobra.Command, c *connect.Connector, client *clientv3.C
 			return nil
 		}
 		members, err := logins.AskMembers(ctx, client.ActiveConnection())
-		locksOut = members.AdmitByCertificate() == remedy.No
+		locksOut = members.NoneIsKnownToAdmitByCertificate()
 		return err
 	})
 	if err != nil && client.ActiveConnection().GetState() != connectivity.Ready {
@@ -68,7 +85,8 @@ func confirmLockOut(cmd *cobra.Command, c *connect.Connector, client *clientv3.C
 		return nil
 	}
 	cmdline.Warn(cmd, "after this command, nobody can log in with the role root. No user with that role has a "+
-		"password, and no member takes users from certificates. The way back in needs a restart: see %s.",
+		"password, and no member that answers takes users from certificates. The way back in needs a restart: "+
+		"see %s.",
 		remedy.InManual("operations/security.md#if-root-is-locked-out"))
 	return cmdline.Confirm(cmd, "Continue?")
 }

@@ -66,26 +66,37 @@ func takingAccess(f *connect.Program, r connect.RPC) *cobra.Command {
 	cmd := &cobra.Command{Use: r.Use, Short: r.Short, Args: cmdline.Args(cobra.ExactArgs(r.Args), r.Usage)}
 	cmdline.AddYesFlag(cmd)
 	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
-		c, printer, err := f.Connect(cmd, output.UsualFormats)
-		if err != nil {
-			return err
-		}
-		var reply output.Reply
-		send := func(ctx context.Context, client *clientv3.Client) (err error) {
-			reply, err = r.Send(ctx, client, args)
-			return err
-		}
+		var change loginChange
 		if len(args) == 1 || args[1] == "root" {
-			err = requestUnlessLockedOut(cmd, c, losingRoot(args[0]), send)
-		} else {
-			err = c.Request(send)
+			change = losingRoot(args[0])
 		}
-		if err != nil {
-			return err
-		}
-		return printer.Print(reply)
+		return callAndPrint(f, cmd, change, func(ctx context.Context, client *clientv3.Client) (output.Reply, error) {
+			return r.Send(ctx, client, args)
+		})
 	})
 	return cmd
+}
+
+// callAndPrint is Program.Call for a request that may lock root out. change is nil if it cannot.
+func callAndPrint(f *connect.Program, cmd *cobra.Command, change loginChange,
+	call func(context.Context, *clientv3.Client) (output.Reply, error),
+) error {
+	if change == nil {
+		return f.Call(cmd, output.UsualFormats, call)
+	}
+	c, printer, err := f.Connect(cmd, output.UsualFormats)
+	if err != nil {
+		return err
+	}
+	var reply output.Reply
+	err = requestUnlessLockedOut(cmd, c, change, func(ctx context.Context, client *clientv3.Client) (err error) {
+		reply, err = call(ctx, client)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	return printer.Print(reply)
 }
 
 func userAddCommand(f *connect.Program) *cobra.Command {
@@ -210,13 +221,18 @@ func userPasswdCommand(f *connect.Program) *cobra.Command {
 	var interactive bool
 	cmd := &cobra.Command{Use: "passwd <user name> [options]", Short: "Change the password of a user"}
 	cmd.Flags().BoolVar(&interactive, "interactive", true, "ask for the password on the terminal; if false, read it from standard input")
+	cmdline.AddYesFlag(cmd)
 	cmd.Args = cmdline.Args(cobra.ExactArgs(1), "user passwd command requires user name as its argument")
 	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
 		password, err := newPassword(cmd, args[0], interactive)
 		if err != nil {
 			return err
 		}
-		return f.Call(cmd, output.UsualFormats, func(ctx context.Context, client *clientv3.Client) (output.Reply, error) {
+		var change loginChange
+		if password == "" {
+			change = losingPassword(args[0])
+		}
+		return callAndPrint(f, cmd, change, func(ctx context.Context, client *clientv3.Client) (output.Reply, error) {
 			resp, err := client.UserChangePassword(ctx, args[0], password)
 			return output.SentenceReply((*pb.AuthUserChangePasswordResponse)(resp), "Password updated"), err
 		})

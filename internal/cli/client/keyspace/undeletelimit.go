@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
@@ -36,11 +37,22 @@ func (u *undeletion) limitHint(ctx context.Context, w *keyWriter, err error) str
 			continue
 		}
 		set := func(value any) string {
-			return shell.ToCluster(u.connection, "tenant", "set", t.Name, fmt.Sprintf("--%s=%v", limit, value))
+			return shell.ToCluster(flagsForRoot(u.connection), "tenant", "set", t.Name, fmt.Sprintf("--%s=%v", limit, value))
 		}
 		present := map[string]int64{"size": t.Limits.GetSize(), "rate": t.Limits.GetRate()}[limit]
 		return fmt.Sprintf("The %s.%s %s\n", t.Warnings[reached].Text, note,
 			remedy.LiftLimit.Text(remedy.Shape{}, "{lift}", set("unlimited"), "{restore}", set(present)))
 	}
 	return ""
+}
+
+// flagsForRoot returns those connection flags that root can use. A login that is not root's may be the tenant's own.
+func flagsForRoot(flags []string) []string {
+	isRoots := func(flag string) bool { return flag == "--user=root" || strings.HasPrefix(flag, "--secret-file=") }
+	if slices.ContainsFunc(flags, isRoots) {
+		return flags
+	}
+	return slices.DeleteFunc(slices.Clone(flags), func(flag string) bool {
+		return !strings.HasPrefix(flag, "--endpoints=") && !strings.HasPrefix(flag, "--cacert=")
+	})
 }

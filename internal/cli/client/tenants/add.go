@@ -143,6 +143,11 @@ func (a *adder) plan(names []string) (newcomers []newcomer, err error) {
 	if err != nil {
 		return nil, err
 	}
+	if a.logins != nil {
+		if err := a.logins.checkHasNewCA(a.session); err != nil { // the files work until the switch
+			cmdline.Warn(a.cmd, "the files may need to be renewed: %v.", err)
+		}
+	}
 	for _, name := range names {
 		n := newcomer{name: name, prefix: cmp.Or(a.prefix, prefixes[name], "/"+name+"/")}
 		if present, isTenant := prefixes[name]; isTenant && present != n.prefix {

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/proto"
 
+	"holdfast/internal/cli/client/access"
 	"holdfast/internal/cli/cmdline"
 	"holdfast/internal/cli/connect"
 	"holdfast/internal/cli/output"
@@ -76,6 +77,9 @@ keeps deleted values until it is compacted, and whoever gets the prefix next can
 			}
 			question := fmt.Sprintf("Remove the tenants %s, with %s?", strings.Join(names, ", "), lost)
 			if err := cmdline.Confirm(cmd, question); err != nil {
+				return err
+			}
+			if err := access.ConfirmDeletion(cmd, s.to, s.client, names); err != nil {
 				return err
 			}
 			return s.removeAll(names, *deleteKeys)

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"crypto/x509"
+	"encoding/pem"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -12,6 +13,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
@@ -20,6 +22,7 @@ import (
 
 	"holdfast/internal/cli/cmdline"
 	"holdfast/internal/cli/credfile"
+	"holdfast/internal/feature/diagnose/doctor"
 	"holdfast/internal/lib/directory"
 	"holdfast/internal/lib/pemfile"
 	"holdfast/internal/lib/shell"
@@ -142,6 +145,35 @@ func (l *loginFiles) findCAs(f *credfile.File) (found []bool) {
 		found = append(found, bytes.Contains(f.CA, block.PEM()))
 	}
 	return found
+}
+
+// checkHasNewCA returns an error if the members are about to switch to a secret whose CA this command lacks. Its files
+// would not connect after the switch.
+func (l *loginFiles) checkHasNewCA(s *session) error {
+	if len(l.cluster.CA) == 0 {
+		return nil
+	}
+	members, err := doctor.Secrets(s.cmd.Context(), doctor.Options{Spec: s.to.Spec, Timeout: s.to.Timeout})
+	if err != nil {
+		return fmt.Errorf("it is not known whether the secret is being changed: %w", err)
+	}
+	for _, m := range members {
+		if m.Step == tlsconf.StepAdded && l.hasCAOf(m.Signs) && !l.hasCAOf(m.Trusts) {
+			return fmt.Errorf("member %s has %v, and this command lacks the new CA: give it the current --secret-file",
+				shell.Text(m.Name), m.Summary)
+		}
+	}
+	return nil
+}
+
+// hasCAOf reports whether the files get the CA of the secret with an id. The name of that CA ends with the id.
+func (l *loginFiles) hasCAOf(secret string) bool {
+	for block, rest := pem.Decode(l.cluster.CA); block != nil; block, rest = pem.Decode(rest) {
+		if c, err := x509.ParseCertificate(block.Bytes); err == nil && strings.HasSuffix(c.Subject.CommonName, secret) {
+			return true
+		}
+	}
+	return false
 }
 
 // trustsMembers reports whether a file's CAs accept the certificate that this command has been shown. After

@@ -86,6 +86,9 @@ func (s *session) renewAll(paths []string) error {
 	if r.files, err = newLoginFiles("", s); err != nil {
 		return err
 	}
+	if err := r.files.checkHasNewCA(s); err != nil {
+		return cmdline.WithExitCode(cmdline.ExitFailed, fmt.Errorf("nothing was changed: %w", err))
+	}
 	var refusals []error
 	for position, path := range paths {
 		err := r.renew(path, position)
@@ -101,6 +104,7 @@ func (s *session) renewAll(paths []string) error {
 // renew replaces one file atomically, so that no failure loses its password (T2). The error is a *cmdline.Error if a
 // request has failed.
 func (r *renewer) renew(path string, position int) error {
+	var dropped []string
 	err := directory.UpdateFile(path, func(path string) ([]byte, error) {
 		old, err := credfile.Read(path)
 		if err == nil {
@@ -117,8 +121,13 @@ func (r *renewer) renew(path string, position int) error {
 		if now.TLS && len(now.CA) == 0 { // this command trusts the system's CAs, which the clients may not
 			now.CA = old.CA
 		}
+		dropped = slices.DeleteFunc(old.Addresses, func(host string) bool { return slices.Contains(now.Addresses, host) })
 		return credfile.Renewed(path, &now)
 	})
+	if err == nil && len(dropped) > 0 {
+		cmdline.Warn(r.cmd, "%s no longer has %s, which no member advertises.", shell.Text(path),
+			shell.Text(strings.Join(slices.Compact(slices.Sorted(slices.Values(dropped))), ", ")))
+	}
 	text := "Renewed %s. Hand it out again.\n"
 	if errors.Is(err, credfile.ErrCurrent) {
 		text = "%s is current.\n"

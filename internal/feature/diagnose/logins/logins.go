@@ -13,6 +13,7 @@ import (
 	"errors"
 	"slices"
 
+	"golang.org/x/crypto/bcrypt"
 	"google.golang.org/grpc"
 
 	"holdfast/internal/config"
@@ -28,12 +29,14 @@ type Users struct{ *holdfastpb.Users }
 func UsersOf(s *auth.Snapshot) Users {
 	users := &holdfastpb.Users{AuthEnabled: s.Enabled()}
 	for _, name := range s.Users() {
-		if s.User(name).HasPassword() {
-			users.WithPassword = append(users.WithPassword, name)
-		}
-		// "auth enable" grants the role to the user root.
-		if s.IsRoot(name) || name == auth.Root {
+		u := s.User(name)
+		isRoot := s.IsRoot(name) || name == auth.Root // "auth enable" grants the role to the user root
+		if isRoot {
 			users.Roots = append(users.Roots, name)
+		}
+		// No member accepts an empty password. The comparison is slow, so only the few roots get it.
+		if u.HasPassword() && (!isRoot || bcrypt.CompareHashAndPassword(u.Hash, nil) != nil) {
+			users.WithPassword = append(users.WithPassword, name)
 		}
 	}
 	return Users{users}
@@ -53,6 +56,12 @@ func AskUsers(ctx context.Context, conn grpc.ClientConnInterface) (Users, error)
 func (u Users) WithoutRoot(name string) Users {
 	roots := slices.DeleteFunc(slices.Clone(u.Roots), func(root string) bool { return root == name })
 	return Users{&holdfastpb.Users{AuthEnabled: u.AuthEnabled, WithPassword: u.WithPassword, Roots: roots}}
+}
+
+// WithoutPassword returns the users after one of them has lost its password.
+func (u Users) WithoutPassword(name string) Users {
+	others := slices.DeleteFunc(slices.Clone(u.WithPassword), func(user string) bool { return user == name })
+	return Users{&holdfastpb.Users{AuthEnabled: u.AuthEnabled, WithPassword: others, Roots: u.Roots}}
 }
 
 // HasPassword reports whether a user can log in with a password.
@@ -101,9 +110,11 @@ func (members Members) any(has func(*holdfastpb.MemberLogins) bool) remedy.Fact 
 	return remedy.No
 }
 
-// AdmitByCertificate returns whether a user without a password can log in at some member.
-func (members Members) AdmitByCertificate() remedy.Fact {
-	return members.any((*holdfastpb.MemberLogins).GetCertificatesNameUsers)
+// NoneIsKnownToAdmitByCertificate reports whether members have told their settings, and none of them lets a user
+// without a password log in. A silent member may, but nobody can log in there now.
+func (members Members) NoneIsKnownToAdmitByCertificate() bool {
+	told := slices.ContainsFunc(members.each, func(m *holdfastpb.MemberLogins) bool { return m != nil })
+	return told && members.any((*holdfastpb.MemberLogins).GetCertificatesNameUsers) != remedy.Yes
 }
 
 // RequireCertificates returns whether some member refuses a client that has only a password.

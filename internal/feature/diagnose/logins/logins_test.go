@@ -36,9 +36,13 @@ func TestMembers(t *testing.T) {
 		"no answer":            {list(), unknown, unknown, unknown},
 	} {
 		m := c.members
-		got := [...]remedy.Fact{m.AdmitByCertificate(), m.RequireCertificates(), m.Shape().OnlySecret}
+		got := [...]remedy.Fact{m.any((*holdfastpb.MemberLogins).GetCertificatesNameUsers),
+			m.RequireCertificates(), m.Shape().OnlySecret}
 		if want := [...]remedy.Fact{c.byCertificate, c.required, c.onlySecret}; got != want {
 			t.Errorf("%s: %v, want %v", name, got, want)
+		}
+		if warns := c.byCertificate == no || name == "a silent member"; m.NoneIsKnownToAdmitByCertificate() != warns {
+			t.Errorf("%s: a lock-out is reported: %v", name, !warns)
 		}
 	}
 }
