@@ -151,7 +151,7 @@ func TestSurvivorOrArchive(t *testing.T) {
 		c.verdictSays(current, "It has everything that is in the archive")
 		c.end(current)
 		c.Start(behind)
-		c.verdictSays(behind, "use the archive. It reaches revision 3")
+		c.verdictSays(behind, "The archive reaches revision 3")
 		c.must(os.RemoveAll(place))
 		c.verdictSays(behind, "It has not been compared with the archive")
 	})
@@ -330,6 +330,6 @@ func TestSurvivorOfAnEarlierTimeline(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		c.end(first)
 		c.Start(old)
-		c.verdictSays(old, "use the archive")
+		c.verdictSays(old, "continue from the archive")
 	})
 }

@@ -147,7 +147,7 @@ func TestEmptyMembersBesideRestored(t *testing.T) {
 		if a.Node().Status().HadLeader {
 			t.Fatal("the restored member follows an empty one")
 		}
-		c.verdictSays(a, "restore all")
+		c.verdictSays(a, remedy.FinishRestore.Summary())
 
 		c.wipe(b, third)
 		c.refused(b, remedy.FinishRestore.Summary())

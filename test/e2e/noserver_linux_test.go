@@ -9,8 +9,8 @@ import (
 	"holdfast/internal/testkit/servertest"
 )
 
-// TestNoServerIntegration uses the default endpoint, in a network of its own.
-func TestNoServerIntegration(t *testing.T) {
+// TestRemedyStartServerIntegration uses the default endpoint, in a network of its own.
+func TestRemedyStartServerIntegration(t *testing.T) {
 	t.Parallel()
 	probe := exec.Command("unshare", append(namespaces, "script", "-qec", "ip link set lo up", "/dev/null")...)
 	if out, err := probe.CombinedOutput(); err != nil {

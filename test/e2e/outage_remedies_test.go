@@ -68,15 +68,19 @@ func TestRemedyForceNewClusterIntegration(t *testing.T) {
 		c.mustNotAdvise(steps, remedy.Recover, remedy.RestoreArchive)
 		c.stop(survivor)
 		c.startOnceWith(survivor, c.take(c.stepsOf(remedy.ForceNewCluster, steps), `once with (\S+)\.`))
-		add := c.take(steps, `"(holdfast member add .*?)"`)
-		for _, m := range c.Members[1:] {
-			printed := c.changeMembers(strings.NewReplacer("NAME", m.Name, "URL", m.PeerURL()).Replace(add))
-			m.InitialCluster, m.State = c.take(printed, `INITIAL_CLUSTER="?([^"\s]+)`), "existing"
-			c.start(m)
-			promote := "holdfast member promote " + c.take(printed, `Member +(\w+) added`)
-			waitFor(c.t, m.Name+" to catch up", func() bool { return c.command(promote).Run() == nil })
-		}
+		c.addOthers(c.take(steps, `"(holdfast member add .*?)"`))
 	}, threeByHand, clusterShape{members: 3, passwords: true})
+}
+
+// addOthers adds all members but the first as learners, starts them and promotes them.
+func (c *advisedCluster) addOthers(add string) {
+	for _, m := range c.Members[1:] {
+		printed := c.changeMembers(strings.NewReplacer("NAME", m.Name, "URL", m.PeerURL()).Replace(add))
+		m.InitialCluster, m.State = c.take(printed, `INITIAL_CLUSTER="?([^"\s]+)`), "existing"
+		c.start(m)
+		promote := "holdfast member promote " + c.take(printed, `Member +(\w+) added`)
+		waitFor(c.t, m.Name+" to catch up", func() bool { return c.command(promote).Run() == nil })
+	}
 }
 
 // The survivor was down while the others took a write, which only the archive still has.
@@ -104,11 +108,19 @@ func TestRemedyRestoreArchiveIntegration(t *testing.T) {
 			steps, _ = c.awaitFinding("no-quorum")
 			return strings.Contains(steps, "The archive reaches")
 		})
-		restore := c.commandIn(c.stepsOf(remedy.RestoreArchive, steps), "ARCHIVE", archive, "DIRECTORY", survivor.Dir)
+		steps = c.stepsOf(remedy.RestoreArchive, steps)
+		restore := c.commandIn(steps, "ARCHIVE", archive, "DIRECTORY", survivor.Dir)
 		c.moveAway(survivor)
-		c.types(restore)
-		c.start(c.Members...)
-	}, threeListed)
+		if c.peers {
+			c.types(restore)
+			c.start(c.Members...)
+			return
+		}
+		name, urls, _ := strings.Cut(c.take(steps, `without --peers its (\S+ and \S+)\.`), " and ")
+		c.types(restore + " " + name + "=" + survivor.Name + " " + urls + "=" + survivor.PeerURL())
+		c.restart(survivor)
+		c.addOthers("holdfast member add NAME --peer-urls=URL " + c.take(steps, `add each with (\S+),`))
+	}, threeListed, threeByHand)
 }
 
 // Two members return from older disk copies. The cluster goes on with the history of the third.

@@ -195,8 +195,9 @@ func bootstrap(d Directory, s Settings, answers, withData []Answer) Verdict {
 		return say(Refuse, "the member at %s was restored, but %s is empty, so this member would begin without the "+
 			"restored keys: check --data-dir", restored[0].From, d.Path).because(ErrPartlyRestored)
 	case overlap(d.Witnesses, s.Peers) && len(from(withData, d.Witnesses)) == 0:
-		return say(Refuse, "at an earlier start, the member at %s said that this member has run before with other data, and now it does not answer. A new cluster would "+
-			"serve an empty store, so none is created. Start that member first. The file %s/%s keeps this refusal",
+		return say(Refuse, "at an earlier start, the member at %s said that this member has run before with other data. "+
+			"Until that member answers again, no new cluster is created, because it would serve an empty store. "+
+			"The file %s/%s keeps this refusal",
 			d.Witnesses[0], d.Path, datadir.WitnessName).because(ErrRecorded)
 	}
 	return Verdict{Action: Found}

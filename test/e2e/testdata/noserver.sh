@@ -1,4 +1,4 @@
-# TestNoServerIntegration runs this script in namespaces whose processes end with the script.
+# TestRemedyStartServerIntegration runs this script in namespaces whose processes end with the script.
 set -eux
 ip link set lo up
 mount -t tmpfs none /etc/default

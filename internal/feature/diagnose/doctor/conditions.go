@@ -1,10 +1,6 @@
 package doctor
 
-import (
-	"slices"
-
-	"holdfast/internal/feature/diagnose/remedy"
-)
+import "slices"
 
 // conditions is the table of everything that is looked for, within each severity in the order in which it is said.
 var conditions = slices.Concat(siteConditions, clusterConditions, memberConditions, connectionConditions,
@@ -310,10 +306,9 @@ var directoryConditions = []condition{
 		"Start the member; it learns again which data directories the other members use.", nil},
 	{"directory-disowned", Error,
 		"The cluster refuses the data directory {path}: {cause}. Its file DISOWNED keeps this refusal.",
-		"Bring back the directory with which the member ran before.\n" + remedy.AskOthers + "\n" + adviceLostDisk +
-			"\n{remedy:overrule}", nil},
+		adviceOtherDirectory, nil},
 	{"start-refused", Error, "A start with {path} is refused: {cause}.",
-		"The log of the start has the other ways out.\n{remedy:overrule}", nil},
+		"If that start had --force-new-cluster, leave the flag out. Its log has the other ways out.\n{remedy:overrule}", nil},
 	{"diverged-mark", Error, "The member has writes that a leader lacks: {cause}.",
 		adviceDiverged, nil},
 	{"quarantine-mark", Error, "The member was put into quarantine: {cause}.",

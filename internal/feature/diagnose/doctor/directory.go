@@ -145,7 +145,11 @@ func (d *directoryCheck) checkStart(dir *datadir.Dir) {
 	}
 	s := survey.Settings{URLs: facts.Refusal.URLs, Peers: facts.Witnesses, Force: facts.Refusal.URLs != nil}
 	if v := survey.Decide(facts, s, nil); v.Action == survey.Refuse {
-		d.add("start-refused", "path", d.path, "cause", v.Why)
+		advice := ""                   // that of the table
+		if facts.Refusal.URLs == nil { // the witnesses refuse it
+			advice = adviceOtherDirectory
+		}
+		d.addAdvised("start-refused", advice, nil, "path", d.path, "cause", v.Why, "member", "MEMBER")
 	}
 }
 

@@ -376,6 +376,18 @@ func TestDirectories(t *testing.T) {
 		}
 		only(t, diagnose(t, dir), "quarantine-mark", "The member was put into quarantine: after entry 77 the digest differed.")
 	})
+	t.Run("keyless", func(t *testing.T) {
+		dir := copied(t, whole)
+		d, err := datadir.Open(vfs.Default, dir, datadir.Options{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := errors.Join(d.SetQuarantine(datadir.CauseCatchUp, true), d.Close()); err != nil {
+			t.Fatal(err)
+		}
+		only(t, diagnose(t, dir), "keyless-mark",
+			"The member has deleted its outdated keys to make room for a snapshot, and has none yet.")
+	})
 	t.Run("disowned", func(t *testing.T) {
 		dir := copied(t, whole)
 		d, err := datadir.Open(vfs.Default, dir, datadir.Options{})

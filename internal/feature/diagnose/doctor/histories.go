@@ -128,7 +128,11 @@ func (f *facts) checkForeignPeers(r *findingList, members []*member) {
 	} else if slices.ContainsFunc(members, (*member).wasRestored) {
 		advice = adviceFinishRestore + advice
 	}
-	r.addAdvised("foreign-peer", advice, subject, "others", enumerate(most),
+	side := subject.having(ident.Same, members)
+	if len(side) > 1 { // the sentence names only one of them
+		advice = "These members are on one side: {side}.\n" + advice
+	}
+	r.addAdvised("foreign-peer", advice, subject, "others", enumerate(most), "side", namesOf(side),
 		"restored", namesOf(restored), "recovered", namesOf(recovered), "stale", enumerate(stale))
 }
 

@@ -35,6 +35,9 @@ const (
 		adviceAskNewAddress + "Then check again: \"holdfast status\".\n"
 	adviceLostDisk  = "{remedy:rejoin}\n{remedy:replace}"
 	adviceLostFiles = remedy.AskOthers + "\n" + adviceLostDisk + "\n{remedy:restore}"
+	// adviceOtherDirectory is for a directory that is not the one by which the others know the member.
+	adviceOtherDirectory = "Bring back the directory with which the member ran before.\n" + remedy.AskOthers + "\n" +
+		adviceLostDisk + "\n{remedy:overrule}"
 	adviceSaveStore = "If the log of a sole member is lost, its store may be newer than any backup. " +
 		"\"holdfast snapshot export --without-log {path} FILE\" saves it for \"holdfast snapshot restore\".\n"
 	adviceUnlisted = "{name} is no longer in the peer list, so the leader removes it after --peers-remove-after. Stop no other member until then.\n" +
@@ -175,7 +178,8 @@ var otherCertificates = map[string]struct{ subject, advice string }{
 // The advice for a member whose certificate is from a secret.
 const (
 	adviceSecret = "On a member, pass the cluster's secret with --secret-file. Elsewhere, pass the files of holdfast certificate issue " +
-		"with --cacert, --cert and --key."
+		"with --cacert, --cert and --key." + adviceRenewFile
 	adviceOtherSecret = "The secret has been changed, or this is another cluster. Pass a member's current secret file with --secret-file, " +
-		"or get new files for --cacert, --cert and --key from holdfast certificate issue."
+		"or get new files for --cacert, --cert and --key from holdfast certificate issue." + adviceRenewFile
+	adviceRenewFile = " For a credentials file, ask the operator for one from holdfast tenant renew."
 )

@@ -1,5 +1,8 @@
 package remedy
 
+// othersJoin ends the steps that leave a cluster of one. A learner that cannot start does not cost it its quorum.
+const othersJoin = "With --peers, the others join it empty. Otherwise add each with --learner, and promote it."
+
 // The remedies that only the doctor offers, because their causes show only in the reports of several members.
 var (
 	// RestoreArchive is for a survivor that lacks writes which the archive has.
@@ -9,9 +12,8 @@ var (
 		goal:  "continue from the archive",
 		cost:  "Writes that it lacks are lost.",
 		steps: "Make sure that the lost members never start with their old data. Stop all survivors, and move their " +
-			`data directories away. Run "holdfast restore ARCHIVE --data-dir=DIRECTORY" for one member, with ` +
-			"--encryption-key if it has one, and start it. The others join it empty; without --peers, add " +
-			"each first.",
+			`data directories away. Run "holdfast restore ARCHIVE --data-dir=DIRECTORY" for one member. ` +
+			restoreFlags + " Start it. " + othersJoin,
 	}
 	KeepDiverged = &Remedy{
 		Name:  "keep-diverged",
@@ -19,7 +21,7 @@ var (
 		goal:  "make a new cluster of that member",
 		cost:  "Writes that only the others have are lost.",
 		steps: "Back up the others, stop all members, and move the data directories of the others away. Start the " +
-			"diverged one once with --force-new-cluster. The others join it empty; without --peers, add each first.",
+			"diverged one once with --force-new-cluster. " + othersJoin,
 	}
 	StopOldSite = &Remedy{
 		Name:  "stop-old-site",

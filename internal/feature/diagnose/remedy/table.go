@@ -31,8 +31,9 @@ var (
 		steps: `Run "holdfast compaction {revision}".`,
 	}
 	LimitHistory = &Remedy{
-		Name:  "limit-history",
-		needs: []need{{clause: "nobody needs older values"}, {clause: "no kube-apiserver compacts this cluster"}},
+		Name: "limit-history",
+		needs: []need{{clause: "nobody needs older values"}, {clause: "no kube-apiserver compacts this cluster"},
+			{clause: "each member has the disk space to start again"}},
 		goal:  "keep one hour of history",
 		cost:  "Afterwards only an archive or a backup has the rest.",
 		steps: "Restart one member at a time with --auto-compaction-mode=periodic --auto-compaction-retention=1h.",
@@ -49,6 +50,10 @@ var (
 // AskOthers comes before the remedies for lost data where the quorum is unknown. Without a quorum, none of them may apply.
 const AskOthers = `If the cluster has other members, "holdfast status --endpoints=OTHER" says whether they have a quorum, ` +
 	"and what to do if not."
+
+// restoreFlags follows a restore. Only a member with --peers corrects the default peer URL by itself.
+const restoreFlags = "Add its --encryption-key if it has one, and without --peers its --name and " +
+	"--initial-advertise-peer-urls."
 
 // The remedies for a member that has lost its data or its address.
 var (
@@ -87,8 +92,8 @@ var (
 		goal:  "restore the archive or the last backup",
 		cost:  "Later writes are lost.",
 		steps: `Stop all members, and move their data directories away. Run "holdfast restore SOURCE --data-dir=DIRECTORY" ` +
-			"at one member, with any --encryption-key, and start all as usual. Several members without --peers must " +
-			"each be restored, as " + InManual("operations/backup.md#restore-to-a-time") + " says.",
+			"at one member. " + restoreFlags + " Start all as usual. Several members without --peers must each be " +
+			"restored, as " + InManual("operations/backup.md#restore-to-a-time") + " says.",
 	}
 	RecordAddress = &Remedy{
 		Name:  "record-address",
