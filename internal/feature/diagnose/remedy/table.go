@@ -52,7 +52,7 @@ const AskOthers = `If the cluster has other members, "holdfast status --endpoint
 	"and what to do if not."
 
 // restoreFlags follows a restore. Only a member with --peers corrects the default peer URL by itself.
-const restoreFlags = "Add its --encryption-key if it has one, and without --peers its --name and " +
+const restoreFlags = "Add its --encryption-key and --wal-dir if it has them, and without --peers its --name and " +
 	"--initial-advertise-peer-urls."
 
 // The remedies for a member that has lost its data or its address.
