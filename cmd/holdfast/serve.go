@@ -41,9 +41,9 @@ const (
 // removedMessage returns the message of a member that was removed from the cluster.
 func removedMessage(c *config.Config) string {
 	const removed = "the cluster has removed this member, so it exits; keep its data directory until you know that " +
-		"the others have everything."
+		"the others have everything"
 	if c.ListsPeers() {
-		return removed + " To bring this machine back, list it in --peers again and start it."
+		return removed + ". To bring this machine back, list it in --peers again and start it."
 	}
 	return wiring.Adviser{Config: c}.Attach(errors.New(removed), remedy.AddMember).Error()
 }

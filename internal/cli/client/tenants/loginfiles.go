@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"crypto/x509"
-	"encoding/pem"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -168,8 +167,9 @@ func (l *loginFiles) checkHasNewCA(s *session) error {
 
 // hasCAOf reports whether the files get the CA of the secret with an id. The name of that CA ends with the id.
 func (l *loginFiles) hasCAOf(secret string) bool {
-	for block, rest := pem.Decode(l.cluster.CA); block != nil; block, rest = pem.Decode(rest) {
-		if c, err := x509.ParseCertificate(block.Bytes); err == nil && strings.HasSuffix(c.Subject.CommonName, secret) {
+	blocks, _ := pemfile.Read(l.cluster.CA, pemfile.Certificate) // tlsconf has checked it
+	for _, block := range blocks {
+		if c, err := x509.ParseCertificate(block.DER); err == nil && strings.HasSuffix(c.Subject.CommonName, secret) {
 			return true
 		}
 	}
