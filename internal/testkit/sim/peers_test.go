@@ -254,7 +254,7 @@ func wipeMajority(s *listedStory) {
 		h.wipe()
 		h.start()
 	}
-	for _, want := range []string{"no answer from: " + third.peerURL(), "holdfast recover"} {
+	for _, want := range []string{"no answer from: " + third.peerURL(), "a majority must be running"} {
 		if s.Until(15*time.Second, func() bool { return wiped[0].life.listens() || wiped[1].life.listens() }) {
 			s.wrong("a wiped member runs although the majority is lost: %s", s.describeHosts())
 			return
