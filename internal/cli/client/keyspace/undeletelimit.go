@@ -37,7 +37,7 @@ func (u *undeletion) limitHint(ctx context.Context, w *keyWriter, err error) str
 			continue
 		}
 		set := func(value any) string {
-			return shell.ToCluster(flagsForRoot(u.connection), "tenant", "set", t.Name, fmt.Sprintf("--%s=%v", limit, value))
+			return shell.ToCluster(u.flagsForRoot(), "tenant", "set", t.Name, fmt.Sprintf("--%s=%v", limit, value))
 		}
 		present := map[string]int64{"size": t.Limits.GetSize(), "rate": t.Limits.GetRate()}[limit]
 		return fmt.Sprintf("The %s.%s %s\n", t.Warnings[reached].Text, note,
@@ -46,13 +46,15 @@ func (u *undeletion) limitHint(ctx context.Context, w *keyWriter, err error) str
 	return ""
 }
 
-// flagsForRoot returns those connection flags that root can use. A login that is not root's may be the tenant's own.
-func flagsForRoot(flags []string) []string {
+// flagsForRoot returns the connection flags that root can use. A login that is not root's may be the tenant's own. The
+// endpoints stay in any case, so that the command cannot reach another cluster.
+func (u *undeletion) flagsForRoot() []string {
 	isRoots := func(flag string) bool { return flag == "--user=root" || strings.HasPrefix(flag, "--secret-file=") }
-	if slices.ContainsFunc(flags, isRoots) {
-		return flags
+	if slices.ContainsFunc(u.connection, isRoots) {
+		return u.connection
 	}
-	return slices.DeleteFunc(slices.Clone(flags), func(flag string) bool {
-		return !strings.HasPrefix(flag, "--endpoints=") && !strings.HasPrefix(flag, "--cacert=")
+	trust := slices.DeleteFunc(slices.Clone(u.connection), func(flag string) bool {
+		return !strings.HasPrefix(flag, "--cacert=")
 	})
+	return append(trust, "--endpoints="+strings.Join(u.client.Endpoints(), ","))
 }

@@ -61,7 +61,7 @@ var (
 		Name:  "repair",
 		needs: []need{{"the cluster has other members", func(s Shape) Fact { return s.Alone.not() }}},
 		goal:  "let the member fetch its data again",
-		cost:  "The copy of the others replaces its own.",
+		cost:  "Writes that only it has are lost, as after the others have returned from old copies of their disks.",
 		steps: `Run "holdfast member repair {name} --endpoints={other}", which also clears the alarm.`,
 	}
 	Rejoin = &Remedy{
