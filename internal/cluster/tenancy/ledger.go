@@ -104,7 +104,13 @@ func (l *Ledger) Changed(key []byte, grown, put int64) {
 	}
 	a.batch.grown += grown
 	if put > 0 {
-		a.batch.traffic.add(l.elapsed, a.tenant.Limits.Rate, put+putCost)
+		limits, t := a.tenant.Limits, &a.batch.traffic
+		most := max(t.debtAt(l.elapsed, limits.Rate), float64(Burst(limits)))
+		t.add(l.elapsed, limits.Rate, put+putCost)
+		// Another member may admit more than the burst, as after its restart. That must not take the room for locks.
+		if put+putCost > smallGrowth {
+			t.debt = min(t.debt, most)
+		}
 	}
 }
 

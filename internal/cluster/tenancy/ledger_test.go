@@ -333,6 +333,21 @@ func TestDebt(t *testing.T) {
 	})
 }
 
+// Large puts that another member has admitted beyond the burst leave the room for locks.
+func TestLargePutsEndAtTheBurst(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		r := newRig(t, mvcc.Options{})
+		r.do(addTenant("a", "", command.TenantLimits{Size: 10_000, Rate: 1}))
+		for range 3 {
+			r.do(put("/a/k", 9000))
+		}
+		r.do(put("/a/k", 0))
+		if debt := r.statuses()[0].Usage.Debt; debt != 10_084 {
+			t.Errorf("the debt is %d", debt)
+		}
+	})
+}
+
 // A limit holds only while root can change it.
 func TestNoLimitsDuringMigration(t *testing.T) {
 	r := newRig(t, mvcc.Options{})
