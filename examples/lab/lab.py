@@ -433,6 +433,11 @@ def main(directory):
         if isinstance(e, grpc.Call) and e.code() not in NO_ANSWER:
             print(f'The request failed: {e.details()}.', file=sys.stderr)
             return 1
+        if options.credentials:
+            print(f'The request to the member at {options.endpoint} failed: '
+                  f'{str(e) or type(e).__name__}. If the cluster runs, ask for '
+                  'a renewed credentials file.', file=sys.stderr)
+            return 1
         print(f'The request to the member at {options.endpoint} failed: '
               f'{str(e) or type(e).__name__}. If none runs there, start one with '
               '"holdfast", or name another with --endpoint.',

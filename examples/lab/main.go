@@ -52,6 +52,11 @@ func run(args []string, stdout, stderr io.Writer) int {
 			fmt.Fprintf(stderr, "The request failed: %v.\n", err)
 			return 1
 		}
+		if o.credentials != "" {
+			fmt.Fprintf(stderr, "The request to the member at %s failed: %v. If the cluster runs, ask for a renewed "+
+				"credentials file.\n", o.endpoint, err)
+			return 1
+		}
 		fmt.Fprintf(stderr, "The request to the member at %s failed: %v. If none runs there, start one with \"holdfast\", or name another with --endpoint.\n", o.endpoint, err)
 		return 1
 	}
