@@ -271,8 +271,11 @@ func (r disasterRow) compare(t *testing.T, v doctor.Verdict) {
 	if n := strings.Count(advice, `"holdfast `); n != commands {
 		t.Errorf("%s: the advice has %d commands, and the page %d: %s", r.finding, n, commands, advice)
 	}
-	if first := slices.IndexFunc(r.steps, func(s string) bool { return strings.HasPrefix(s, "`holdfast") }); !strings.HasPrefix(v.Next, strings.Trim(r.steps[first], "`")) {
-		t.Errorf("%s: the next command is %q, but the page begins with %s", r.finding, v.Next, r.steps[first])
+	first := r.steps[slices.IndexFunc(r.steps, func(s string) bool { return strings.HasPrefix(s, "`holdfast") })]
+	// Next never has a command whose precondition the operator must check.
+	guarded := strings.HasPrefix(advice, "Only if")
+	if strings.HasPrefix(v.Next, strings.Trim(first, "`")) == guarded {
+		t.Errorf("%s: the next command is %q, and the page begins with %s", r.finding, v.Next, first)
 	}
 }
 
@@ -344,13 +347,14 @@ func TestDisasterPageIntegration(t *testing.T) {
 		r := servertest.Run(t, "", "status", "--endpoints="+o.endpoint(2), "--user=root:"+o.password)
 		return r.Code == 2 && strings.Contains(r.Stdout, "holdfast member repair NAME")
 	})
+	repair := a.Verdict.Steps[0].Command
 	for name, said := range map[string]string{"m2": "nothing to repair", "m9": "0 members have the name"} {
-		if r := o.run(strings.Replace(a.Verdict.Next, " m3 ", " "+name+" ", 1)); r.Code != 1 || !strings.Contains(r.Stderr, said) {
+		if r := o.run(strings.Replace(repair, " m3 ", " "+name+" ", 1)); r.Code != 1 || !strings.Contains(r.Stderr, said) {
 			t.Errorf("a repair of %s: code %d\n%s%s", name, r.Code, r.Stdout, r.Stderr)
 		}
 	}
-	if r := o.run(a.Verdict.Next); r.Code != 0 {
-		t.Fatalf("%s: code %d\n%s%s", a.Verdict.Next, r.Code, r.Stdout, r.Stderr)
+	if r := o.run(repair); r.Code != 0 {
+		t.Fatalf("%s: code %d\n%s%s", repair, r.Code, r.Stdout, r.Stderr)
 	}
 	o.serves()
 

@@ -46,7 +46,7 @@ func (m *member) wayOut(v space.Verdict) string {
 		return adviceHasSpace
 	case m.pinnedBytes() > 0:
 		return advicePinned
-	case !hasHistory || history < v.Missing:
+	case !hasHistory || history < v.Missing, v.Remainder < 0: // a compaction needs room too
 		return adviceNoSpace
 	case m.metrics.compacts.no():
 		return adviceHistory + adviceRetention

@@ -82,7 +82,7 @@ func TestMembersBehindGateway(t *testing.T) {
 	expect(t, s.Findings, "member-silent", "The member at "+gateway+" does not answer: refused.")
 	expect(t, s.Findings, "member-silent",
 		"The member at "+gateway+" does not answer: this member is still starting. The member is m3.")
-	if want := "holdfast member repair m2 --endpoints=" + c[0].url(); s.Verdict.Next != want {
-		t.Errorf("the next command is %q", s.Verdict.Next)
+	if want := "holdfast member repair m2 --endpoints=" + c[0].url(); s.Verdict.Steps[0].Command != want {
+		t.Errorf("the next command is %q", s.Verdict.Steps[0].Command)
 	}
 }

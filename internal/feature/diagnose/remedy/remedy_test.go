@@ -17,7 +17,7 @@ func TestPreconditions(t *testing.T) {
 		{Rejoin, alone, No}, {Rejoin, down, No}, {Rejoin, listed, Unknown}, {Rejoin, Shape{PeerList: No}, No},
 		{Replace, listed, No}, {Replace, down, No}, {Replace, Shape{}, Unknown}, {Remove, down, No},
 		{Restore, listed, No}, {Restore, alone, Unknown}, {Restore, down, Unknown},
-		{Repair, alone, No}, {Repair, Shape{}, Unknown}, {Repair, listed, Yes},
+		{Repair, alone, No}, {Repair, Shape{}, Unknown}, {Repair, listed, Unknown},
 		{StartServer, Shape{Installed: Yes}, No}, {StartServer, Shape{}, Unknown},
 		{RecordAddress, down, No}, {RecordAddress, listed, Yes}, {DiscardHistory, listed, Unknown},
 	} {

@@ -59,9 +59,10 @@ const restoreFlags = "Add its --encryption-key and --wal-dir if it has them, and
 var (
 	Repair = &Remedy{
 		Name:  "repair",
-		needs: []need{{"the cluster has other members", func(s Shape) Fact { return s.Alone.not() }}},
+		needs: []need{{"the cluster has other members", func(s Shape) Fact { return s.Alone.not() }},
+			{clause: "the others have not returned from old copies of their disks"}},
 		goal:  "let the member fetch its data again",
-		cost:  "Writes that only it has are lost, as after the others have returned from old copies of their disks.",
+		cost:  "Writes that only it has are lost.",
 		steps: `Run "holdfast member repair {name} --endpoints={other}", which also clears the alarm.`,
 	}
 	Rejoin = &Remedy{
