@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"holdfast/internal/feature/diagnose/remedy"
 	"holdfast/internal/testkit/hardware"
 	"holdfast/internal/testkit/launch"
 	"holdfast/internal/testkit/ledger"
@@ -275,7 +276,7 @@ func (s *twoSites) bootstrapBesideStale(observer *launch.Member) {
 		s.awaitLog(m, "is not in this cluster, and knows this member by another data directory")
 	}
 	for _, at := range [][]*launch.Member{s.east[:1], s.west, s.Members} {
-		s.awaitStatus(at, `"finding":"foreign-peer"`, "To keep the data of the voters", "To keep the earlier data")
+		s.awaitStatus(at, `"finding":"foreign-peer"`, remedy.DropOneCluster.Summary(), remedy.Recover.Summary())
 	}
 	for _, m := range s.east {
 		s.put(m, "/app/beside")

@@ -90,16 +90,22 @@ func TestRemedyRestoreArchiveIntegration(t *testing.T) {
 		for _, m := range c.Members {
 			c.restart(m, "--archive="+archive)
 		}
+		awaitArchive := func() {
+			waitFor(c.t, "the archive to have the last write", func() bool {
+				var s struct{ Backups doctor.Backups }
+				out, _ := c.command("holdfast status -w json").Output() // the exit code is the health
+				c.mustNotAdvise(string(out), forLostMajority...)
+				written := fmt.Sprint(len(c.acknowledged) + 1)
+				return json.Unmarshal(out, &s) == nil && s.Backups.Archived == written
+			})
+		}
+		// A member can compare itself only with a timeline whose beginning it has seen.
+		awaitArchive()
+		c.must(c.Level(within(c.t)))
 		survivor := c.Members[2]
 		c.stop(survivor)
 		c.put(c.Members[0], "/only in the archive")
-		waitFor(c.t, "the archive to have the write", func() bool {
-			var s struct{ Backups doctor.Backups }
-			out, _ := c.command("holdfast status -w json").Output() // the exit code is the health
-			c.mustNotAdvise(string(out), forLostMajority...)
-			written := fmt.Sprint(len(c.acknowledged) + 1)
-			return json.Unmarshal(out, &s) == nil && s.Backups.Archived == written
-		})
+		awaitArchive()
 		c.moveAway(c.Members[:2]...)
 		slices.Reverse(c.Members) // the operator now asks the survivor
 		c.start(survivor)

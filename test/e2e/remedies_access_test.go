@@ -76,8 +76,9 @@ func TestRemedySwitchSecretIntegration(t *testing.T) {
 	c.must("certificate", "issue", "root", "--dir="+c.path("old"))
 	mustPrint(t, c.run("secret", "add"), 0, unchecked, "tenant renew")
 	status := spread()
+	c.must("certificate", "issue", "root", "--dir="+c.path("new"))
 	mustPrint(t, servertest.Run(t, "", "tenant", "renew", c.path("logins"), "--endpoints="+c.clients[0],
-		"--cacert="+c.path("old/ca.crt"), "--cert="+c.path("old/root.crt"), "--key="+c.path("old/root.key"),
+		"--cacert="+c.path("old/ca.crt"), "--cert="+c.path("new/root.crt"), "--key="+c.path("new/root.key"),
 		"--dial-timeout=30s"), 1, "lacks the new CA")
 	mustPrint(t, status, 0, unchecked)
 	mustPrint(t, c.run(addBob...), 0, "Kept", "tenant renew")

@@ -45,11 +45,17 @@ func TestLockOutOfRoot(t *testing.T) {
 		t.Errorf("ops still has a password, but the command says %s", said)
 	}
 	declined("user delete ops" + asOps) // the empty password of two does not count
-	holdfast("", strings.Fields("tenant add ops"+asOps+at)...).is(t, 0)
-	if got := atTerminal(t, 400, "y\nn\n", strings.Fields("tenant remove ops"+asOps+at)...); got.code != 1 ||
-		!strings.Contains(got.text, warning) {
-		t.Errorf("tenant remove: %+v", got)
+	const asBoss = " --user=boss:plum"
+	for _, line := range []string{"user add boss:plum", "tenant add boss", "user grant-role boss root"} {
+		holdfast("", strings.Fields(line+asOps+at)...).is(t, 0)
 	}
+	quietly("user revoke-role ops root" + asBoss)
+	removal := atTerminal(t, 400, "y\nn\n", strings.Fields("tenant remove boss"+asBoss+at)...)
+	if removal.code != 1 || !strings.Contains(removal.text, warning) {
+		t.Errorf("tenant remove: %+v", removal)
+	}
+	quietly("user grant-role ops root" + asBoss)
+	quietly("user delete boss" + asOps)
 	quietly("auth disable" + asOps)
 	quietly("user delete ops")
 	got := holdfast("", strings.Fields("auth enable"+at)...).is(t, 0, warning)
