@@ -24,10 +24,18 @@ import (
 	"holdfast/internal/testkit/servertest"
 )
 
+// skipIfShort leaves most tests on equal disks out of the race detector, under which each takes a minute or more.
+func skipIfShort(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a long test")
+	}
+}
+
 // TestAbsentMemberReturnsIntegration checks the guarantee on one random fill after another: while the others are an
 // up-to-date quorum, a member with an equal disk catches up by itself (integrity.G5).
 // HOLDFAST_RETURNS sets their number.
 func TestAbsentMemberReturnsIntegration(t *testing.T) {
+	skipIfShort(t)
 	for round := range servertest.FromEnv(t, "HOLDFAST_RETURNS", 4) {
 		membertest.RunVirtual(t, fmt.Sprint(round), func(t *testing.T) { absentMemberReturns(t, int(round)) })
 	}
@@ -181,6 +189,7 @@ func TestKeylessMember(t *testing.T) {
 // TestStaleMembersKeepTheirStores lets two of five members return while one of the other three is down. Each of them
 // makes a majority for the other, but a stale one. Neither may delete anything, and both must say so.
 func TestStaleMembersKeepTheirStores(t *testing.T) {
+	skipIfShort(t)
 	membertest.Virtual(t, func(t *testing.T) {
 		c := startOnEqualDisks(t, 5)
 		c.valueBytes = 50_000
@@ -218,6 +227,7 @@ func TestStaleMembersKeepTheirStores(t *testing.T) {
 // TestStoreIsKeptForUnreadableKeys damages a file of a member that seems up to date, and whose cache has the keys. The
 // stale member may have the only other copy, and must keep it.
 func TestStoreIsKeptForUnreadableKeys(t *testing.T) {
+	skipIfShort(t)
 	membertest.Virtual(t, func(t *testing.T) {
 		c, stale := startWithStaleMember(t, 3)
 		third := c.Others(stale, c.Leader(c.Others(stale)...))[0]
@@ -249,6 +259,7 @@ func TestStoreIsKeptForUnreadableKeys(t *testing.T) {
 // TestDivergedMemberKeepsItsStore returns two members from old copies of their disks. The third has the only copy of
 // acknowledged writes. It must not give that up for their snapshot (replica.R6).
 func TestDivergedMemberKeepsItsStore(t *testing.T) {
+	skipIfShort(t)
 	membertest.Virtual(t, func(t *testing.T) {
 		c := startOnEqualDisks(t, 3)
 		c.valueBytes = 50_000
@@ -281,6 +292,7 @@ func TestDivergedMemberKeepsItsStore(t *testing.T) {
 // TestKeylessMemberAsksByItself restarts a keyless member under a leader that still has its entries, and so sends no
 // snapshot. The quorum depends on the member.
 func TestKeylessMemberAsksByItself(t *testing.T) {
+	skipIfShort(t)
 	membertest.Virtual(t, func(t *testing.T) {
 		c := startOnEqualDisks(t, 3)
 		c.valueBytes = 50_000
@@ -313,6 +325,7 @@ func TestKeylessMemberAsksByItself(t *testing.T) {
 // TestPowerCutsWhileGivingUpAStore starts the member from each disk that a power cut between the steps leaves. It must
 // have all its old keys or refuse to serve, and then catch up.
 func TestPowerCutsWhileGivingUpAStore(t *testing.T) {
+	skipIfShort(t)
 	membertest.Virtual(t, func(t *testing.T) {
 		c, stale := startWithStaleMember(t, 3)
 		keys, d := int64(len(c.ledger)), diskOf(stale)
@@ -353,6 +366,7 @@ func TestPowerCutsWhileGivingUpAStore(t *testing.T) {
 // TestFullMemberReturnsAfterDeletions stops a member under NOSPACE. The others delete most keys, and then have so much
 // room that the member takes no entries. It must come back all the same.
 func TestFullMemberReturnsAfterDeletions(t *testing.T) {
+	skipIfShort(t)
 	membertest.Virtual(t, func(t *testing.T) {
 		c := startOnEqualDisks(t, 3)
 		c.valueBytes = 50_000
@@ -373,6 +387,7 @@ func TestFullMemberReturnsAfterDeletions(t *testing.T) {
 // TestRecoveryBesideAMemberWithoutRoom loses one disk while another member cannot catch up. The last member makes a
 // majority with that one, but could commit nothing. So "holdfast recover" must not refuse.
 func TestRecoveryBesideAMemberWithoutRoom(t *testing.T) {
+	skipIfShort(t)
 	membertest.Virtual(t, func(t *testing.T) {
 		c := newSites(t, 3, 0, "--snapshot-catchup-entries=1")
 		startOnGaugedDisks(c.Cluster)
