@@ -58,7 +58,7 @@ const restoreFlags = "Add its --encryption-key and --wal-dir if it has them, and
 // The remedies for a member that has lost its data or its address.
 var (
 	Repair = &Remedy{
-		Name:  "repair",
+		Name: "repair",
 		needs: []need{{"the cluster has other members", func(s Shape) Fact { return s.Alone.not() }},
 			{clause: "the others have not returned from old copies of their disks"}},
 		goal:  "let the member fetch its data again",
