@@ -33,7 +33,7 @@ func (g *Guard) beginQuarantine() {
 	if g.QuarantineFile.Cause != "" {
 		q.mu.cause = g.QuarantineFile.Cause
 		g.node.Trust.SetDiscarding(g.QuarantineFile.Damaged)
-		g.Logger.Error("this member is in quarantine: it refuses reads and writes until \""+g.RepairCommand+"\" has replaced its state",
+		g.Logger.Error("this member is in quarantine: it refuses reads and writes; "+askStatus,
 			zap.String("cause", g.QuarantineFile.Cause))
 	}
 	g.readAlarms(g.node.Replica.Machine().Alarms())
@@ -118,7 +118,7 @@ func (g *Guard) enterQuarantine(cause string) {
 	}
 	g.updateTrust() // refuse at once; the record on disk follows
 	g.node.AlarmCheck.Trigger()
-	g.Logger.Error("this member's state is wrong: it refuses reads and writes until \""+g.RepairCommand+"\" has replaced its state",
+	g.Logger.Error("this member's state is wrong: it refuses reads and writes; "+askStatus,
 		zap.String("cause", cause))
 	if err := g.persistQuarantine(cause, false); err != nil {
 		g.Logger.Error("the quarantine could not be saved to disk; a restart forgets it until the members compare again", zap.Error(err))
@@ -192,3 +192,6 @@ func corruptAlarm(action command.AlarmAction, id ident.MemberID) command.Command
 	a := command.Alarm{Action: action, Member: id, Type: command.AlarmCorrupt}
 	return command.Command{Kind: command.KindAlarm, AuthRevision: command.ByMember, Payload: command.AppendAlarm(nil, &a)}
 }
+
+// askStatus leads to the repair. The member itself cannot know whether it has the only copy of some writes.
+const askStatus = `"holdfast status" gives the steps`
