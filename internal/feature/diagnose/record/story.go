@@ -37,6 +37,7 @@ func NamesClients(e *holdfastpb.RecordedEvent) bool { return incidents[event.Kin
 func Story(q *holdfastpb.EventsRequest, parts []*holdfastpb.EventsResponse) *holdfastpb.EventsResponse {
 	story := &holdfastpb.EventsResponse{}
 	var events []*holdfastpb.RecordedEvent
+	useCurrentNames(parts)
 	for _, part := range parts {
 		events, story.Gaps = append(events, part.Events...), append(story.Gaps, part.Gaps...)
 	}

@@ -94,3 +94,28 @@ func TestOutageCountsMembersWithoutCause(t *testing.T) {
 		t.Errorf("the cause is %q", got)
 	}
 }
+
+// Members that were stopped under earlier names have no part in a later outage, also if another has taken such a name.
+func TestOutageAfterNewNames(t *testing.T) {
+	for _, oldNames := range [][]string{{"a1", "a2", "a3"}, {"m2", "m3", "a3"}} {
+		var parts []*holdfastpb.EventsResponse
+		for i, old := range oldNames {
+			part, name := &holdfastpb.EventsResponse{}, fmt.Sprint("m", i+1)
+			add := func(member string, second int64, kind event.Kind, text string) {
+				part.Events = append(part.Events,
+					&recorded{Member: member, Time: second * 1000, Kind: string(kind), Text: member + " " + text})
+			}
+			add(old, 10, event.Stopped, "was stopped")
+			add(name, 20, event.Started, "started")
+			add(name, 21, event.LeaderSeen, "has a leader")
+			add(name, 100, event.Crashed, "crashed")
+			add(name, 200, event.Started, "started")
+			add(name, 201, event.LeaderSeen, "has a leader")
+			parts = append(parts, part)
+		}
+		got := Story(&holdfastpb.EventsRequest{Incidents: true, WithoutMerged: true}, parts).Events
+		if len(got) != 1 || got[0].Cause != "m1 crashed, and m2 crashed, and m3 crashed" {
+			t.Errorf("after the names %v: %v", oldNames, got)
+		}
+	}
+}
