@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -180,8 +181,13 @@ func (p *archiveHistory) link(ctx context.Context, timeline *archive.Timeline) (
 		shared = min(s.Revision, earlier.Last)
 	}
 	if shared == 0 {
-		link.Advice = "the archive does not show to which revision the cluster was restored; --from=" +
-			objstore.Join(p.location, earlier.Timeline.Folder) + " has the history before"
+		// Any earlier timeline may be the one whose backup was restored.
+		var choices []string
+		for _, other := range related[:len(related)-1] {
+			choices = append(choices, fmt.Sprintf("--from=%s (%v)", objstore.Join(p.location, other.Timeline.Folder), other))
+		}
+		link.Advice = "the archive does not show to which revision the cluster was restored; the history before is in " +
+			strings.Join(choices, " or ")
 		return link, nil
 	}
 	if err := checkReadable(p.location, earlier, p.keys); err != nil {

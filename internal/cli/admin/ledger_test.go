@@ -53,8 +53,11 @@ func TestArchiveLedger(t *testing.T) {
 			virtualtime.Test(t, s.run)
 			s.t = t
 			s.checkTimes()
-			s.checkMembersHistory()
+			refusals := s.checkMembersHistory()
 			s.checkHistory()
+			for i, refusal := range refusals {
+				s.followAdvice(s.facts[i], refusal)
+			}
 			s.checkRetire()
 		})
 	}

@@ -365,7 +365,7 @@ func (p *Reader) archivedRevisionAt(ctx context.Context, by time.Time) (ident.Re
 			err = fmt.Errorf("%w: %w", archive.ErrOutOfRange, plan.Warning)
 		}
 		if beyond, ok := errors.AsType[*archive.BeyondError](err); ok && !own {
-			reached, err = beyond.Known.Position.Revision, fmt.Errorf("%w; %s", err, adviseFrom(past.timeline))
+			reached, err = beyond.Known.Position.Revision, fmt.Errorf("%w; %s", err, adviceFrom)
 		}
 		return cmp.Or(past.checkShared(reached), err)
 	})

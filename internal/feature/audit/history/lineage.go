@@ -37,13 +37,12 @@ func OwnOrigin(ctx context.Context, timeline *archive.Timeline) (Link, error) {
 	if err != nil || len(all) < 2 && origin.Parent == "" {
 		return Link{}, err
 	}
-	link := Link{Origin: origin, Advice: "another timeline may have the earlier history; --from reads it"}
+	link := Link{Origin: origin, Advice: adviceFrom}
 	i := slices.IndexFunc(all, func(other archive.Timeline) bool { return other.Folder == origin.Parent })
 	if i < 0 {
 		return link, nil
 	}
 	parent := &all[i]
-	link.Advice = adviseFrom(parent)
 	shared, err := timeline.RestoredRevision(ctx)
 	if err != nil || shared == 0 {
 		return link, archive.IgnoreUnusable(err)
@@ -57,10 +56,10 @@ func OwnOrigin(ctx context.Context, timeline *archive.Timeline) (Link, error) {
 	return Link{Origin: origin, Parent: parent, Shared: shared}, err
 }
 
-// adviseFrom says how to read a timeline directly. It leaves out the archive's location, which only root may learn.
-func adviseFrom(timeline *archive.Timeline) string {
-	return "--from=ARCHIVE/" + timeline.Folder + " reads the earlier timeline"
-}
+// adviceFrom says how to read what the cluster's own past lacks. It names no timeline: after several restores, the
+// wanted state may lie in one that is no ancestor. Given the whole archive, a command chooses by the time or revision,
+// or lists the candidates. The advice leaves out the archive's location, which only root may learn.
+const adviceFrom = "--from=ARCHIVE also reads the other timelines"
 
 // explain adds the link's advice to an error that says that a timeline lacks a state.
 func (l *Link) explain(err error) error {
@@ -109,18 +108,14 @@ func (l *lineage) checkShared(revision ident.Revision) error {
 	if l.shared == 0 || revision <= l.shared {
 		return nil
 	}
-	return &discardedError{l.timeline, l.shared}
+	return &discardedError{l.shared}
 }
 
 // discardedError means that a state lies after the revision to which the cluster was restored, and before the restore.
-type discardedError struct {
-	timeline *archive.Timeline
-	shared   ident.Revision
-}
+type discardedError struct{ shared ident.Revision }
 
 func (e *discardedError) Error() string {
-	return fmt.Sprintf("the cluster was restored to revision %d, which is earlier; %s",
-		e.shared, adviseFrom(e.timeline))
+	return fmt.Sprintf("the cluster was restored to revision %d, which is earlier; %s", e.shared, adviceFrom)
 }
 
 func (*discardedError) Unwrap() error { return archive.ErrOutOfRange }
