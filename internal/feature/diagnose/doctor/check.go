@@ -39,6 +39,7 @@ func checkAll(f *facts) *findingList {
 	f.checkBackups(r)
 	f.checkPeerLists(r, members)
 	f.checkCopies(r)
+	f.checkSoleVoter(r, members)
 	f.checkRoomToStart(r)
 	for _, m := range members {
 		f.checkOwnState(r, m)

@@ -62,7 +62,7 @@ var sections = []struct {
 		"observer-silent", "observer-cut-off", "observer-stalled", "observer-behind", "observer-link-cut",
 		"observer-disk-space"}},
 	{"operations/sites.md#lose-the-main-site", []string{
-		"old-site-runs", "two-recoveries", "recovery-planned", "directory-replaced", "one-copy"}},
+		"old-site-runs", "two-recoveries", "recovery-planned", "directory-replaced", "one-copy", "one-voter"}},
 	{"operations/install.md#three-machines", []string{
 		"advertised-localhost", "peer-localhost", "advertised-unreachable", "secret-readable"}},
 	{"operations/install.md#production-checklist", []string{"clocks-apart", "no-compaction"}},

@@ -117,6 +117,23 @@ func (f *facts) checkCopies(r *findingList) {
 	}
 }
 
+// checkSoleVoter reports a cluster whose only voter is marked as an observer, beside two marked observers that could
+// vote. A restore at the second site leaves that. An operator who wants a single voter removes its mark.
+func (f *facts) checkSoleVoter(r *findingList, members []*member) {
+	voters := withoutObservers(f.members)
+	if len(voters) != 1 || !f.hasQuorum() {
+		return
+	}
+	voter := voters[0]
+	marks := voter.details.GetMarkedPeers()
+	others := filter(members, func(m *member) bool { return m.observer && m.isIn(marks) && m.name != "" })
+	if voter.isIn(marks) && len(others) >= 2 {
+		others = others[:2]
+		r.add("one-voter", voter, "others", namesOf(others),
+			"voters", strings.Join([]string{voter.name, others[0].name, others[1].name}, ","))
+	}
+}
+
 // canRecover reports whether "holdfast recover" works on a survivor, which may be nil. The releases that lack the
 // command also lack the gauge.
 func (f *facts) canRecover(m *member) bool {

@@ -194,6 +194,26 @@ func TestOneCopy(t *testing.T) {
 	provoked.Store("one-copy", true)
 }
 
+// A single voter is a finding only if the list says that it should observe, and two more could vote.
+func TestSoleVoter(t *testing.T) {
+	t.Parallel()
+	for firstMarked, want := range map[int]bool{0: true, 1: false, 3: false} {
+		s := newSites()
+		for i, r := range s.Members {
+			r.Member.IsLearner, r.Member.IsObserver = i > 0, i > 0
+			s.status(i, func(status *pb.StatusResponse) { status.IsLearner = i > 0 })
+			r.Details.MarkedPeers = r.Details.Peers[firstMarked:]
+		}
+		got := Summarize(s.OverviewResponse, nil)
+		advised := strings.Contains(fmt.Sprint(got.Verdict.Steps), "member roles --voters=m1,m2,m3")
+		found, urged := got.Verdict.Finding == "one-voter", strings.Contains(got.Verdict.Next, "roles")
+		if found != want || advised != want || urged {
+			t.Errorf("with marks from member %d on: %+v", firstMarked+1, got.Verdict)
+		}
+	}
+	provoked.Store("one-voter", true)
+}
+
 func TestNewcomerWithoutRoom(t *testing.T) {
 	t.Parallel()
 	s := newSites()

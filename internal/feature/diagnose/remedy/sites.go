@@ -1,0 +1,10 @@
+package remedy
+
+// GiveVotes is for a cluster that was restored or recovered at the site of its observers.
+var GiveVotes = &Remedy{
+	Name:  "give-votes",
+	needs: []need{{clause: "{name} and these observers are meant to take over"}},
+	goal:  "let all three vote",
+	cost:  "Each write then needs two of them, and all other members become observers.",
+	steps: `Run "holdfast member roles --voters={voters}". Then move the marks :observer in the members' lists.`,
+}
