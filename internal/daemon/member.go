@@ -256,6 +256,7 @@ func (m *Member) start(ctx context.Context, o Options) (err error) {
 	if m.keys, err = crypt.Open(m.config.EncryptionKey, m.config.RecoveryKey); err != nil {
 		return err
 	}
+	m.warnOfOwners()
 	if err := m.prepare(ctx); err != nil {
 		return err
 	}

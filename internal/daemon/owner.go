@@ -7,7 +7,9 @@ import (
 	"path/filepath"
 
 	"holdfast/internal/feature/diagnose/remedy"
+	"holdfast/internal/feature/recovery/objstore"
 	"holdfast/internal/lib/directory"
+	"holdfast/internal/lib/fileowner"
 	"holdfast/internal/lib/shell"
 )
 
@@ -34,4 +36,18 @@ func explainOwner(err error, self uint32, dirs ...string) error {
 		}
 	}
 	return err
+}
+
+// warnOfOwners warns if root runs a member on another user's directories, as in a trial by hand. The member's service
+// could not read the new files afterwards.
+func (m *Member) warnOfOwners() {
+	c := &m.config
+	for _, path := range []string{c.DataDir, c.WALDir, c.Archive, c.AuditLog} {
+		if m.disk == nil || objstore.IsRemote(path) {
+			continue
+		}
+		if warning := fileowner.Warning(path); warning != "" {
+			m.logger.Warn(warning)
+		}
+	}
 }

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"time"
 
 	"go.uber.org/zap"
@@ -15,8 +14,7 @@ import (
 	"holdfast/internal/feature/recovery/takeover"
 	"holdfast/internal/lib/abandon"
 	"holdfast/internal/lib/crypt"
-	"holdfast/internal/lib/directory"
-	"holdfast/internal/lib/shell"
+	"holdfast/internal/lib/fileowner"
 )
 
 // placeTimeout is how long "holdfast recover" waits to find its member in the list.
@@ -60,13 +58,10 @@ func OpenSurvivor(ctx context.Context, c Config, o Options) (_ *Survivor, err er
 
 // checkRunsAsOwner refuses to open the directory of another user, whose member could not use the new files.
 func (m *Member) checkRunsAsOwner() error {
-	owner, err := directory.Owner(m.config.DataDir)
-	if m.disk == nil || err != nil || owner == uint32(os.Geteuid()) {
-		return nil // opening reports a missing directory
+	if m.disk == nil {
+		return nil
 	}
-	name := directory.UserName(owner)
-	return fmt.Errorf("%s belongs to %s: run the command as that user, such as with \"%s\"",
-		m.config.DataDir, name, shell.Command("sudo", "-u", name))
+	return fileowner.Check(m.config.DataDir)
 }
 
 // Propose asks the other members and the archive, and returns the plan that choice leads to, or why there is none.

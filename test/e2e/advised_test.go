@@ -15,6 +15,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"holdfast/internal/feature/diagnose/remedy"
+	"holdfast/internal/lib/shell"
 	"holdfast/internal/testkit/launch"
 	"holdfast/internal/testkit/ledger"
 	"holdfast/internal/testkit/servertest"
@@ -120,6 +121,12 @@ func (c *advisedCluster) types(line string) string {
 		c.t.Fatalf("%s\n%v: %s", line, err, out)
 	}
 	return string(out)
+}
+
+// script is types for a line that is more than one simple command.
+func (c *advisedCluster) script(line string) string {
+	c.t.Helper()
+	return c.types(shell.Command("bash", "-c", line))
 }
 
 // take returns the last group of a pattern in a printed text.

@@ -94,6 +94,9 @@ func issueCommand() *cobra.Command {
 		if err := writeFiles(files, *force); err != nil {
 			return err
 		}
+		if owner, _ := directory.Owner(files[1].path); owner == 0 { // a replaced key keeps its owner
+			cmdline.WarnOfOwner(cmd, files[1].path)
+		}
 		result := output.Object{"name": name, "certFile": files[0].path, "keyFile": files[1].path,
 			"caFile": files[2].path, "validUntil": time.Now().Add(life).UTC().Format(time.DateOnly)}
 		return output.Result(cmd, result,

@@ -2,7 +2,6 @@ package admin
 
 import (
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
 
@@ -12,7 +11,6 @@ import (
 	"holdfast/internal/feature/diagnose/logins"
 	"holdfast/internal/feature/diagnose/remedy"
 	"holdfast/internal/feature/recovery/restore"
-	"holdfast/internal/lib/directory"
 	"holdfast/internal/lib/shell"
 )
 
@@ -50,25 +48,4 @@ func withNewSecret(o restore.Options, serve []string) string {
 		text += " The other members need a copy of that file."
 	}
 	return text
-}
-
-// warnOfOwner warns if root has made files in dir, and dir or a directory above it belongs to another user. The member
-// probably runs as that user, who cannot read the files.
-func warnOfOwner(cmd *cobra.Command, dir string) {
-	path, err := filepath.Abs(dir)
-	if err != nil || dir == "" || os.Geteuid() != 0 {
-		return
-	}
-	for ; path != filepath.Dir(path); path = filepath.Dir(path) {
-		owner, err := directory.Owner(path)
-		if err != nil {
-			return
-		}
-		if owner != 0 {
-			name := directory.UserName(owner)
-			fmt.Fprintf(cmd.ErrOrStderr(), "Warning: the new files belong to root, but %s belongs to %s. If the member runs as that user, first run: %s\n",
-				path, name, shell.Command("chown", "-R", name, dir))
-			return
-		}
-	}
 }

@@ -100,7 +100,11 @@ func walCommand(m *stoppedMember) *cobra.Command {
 		RunE: runInspection(m, "log", func(cmd *cobra.Command, out io.Writer, d *datadir.Dir,
 			result output.Object) error {
 			if cut {
-				return cutLog(out, d.LogDir(), yes, result)
+				err := cutLog(out, d.LogDir(), yes, result)
+				if err == nil && yes {
+					cmdline.WarnOfOwner(cmd, d.LogDir())
+				}
+				return err
 			}
 			return dumpLog(out, m.dataDir, d, records, result)
 		}),

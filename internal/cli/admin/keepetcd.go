@@ -78,6 +78,7 @@ func keepEtcd(ctx context.Context, cmd *cobra.Command, spec clientv3.ConfigSpec,
 	if err != nil {
 		return err
 	}
+	cmdline.WarnOfOwner(cmd, file)
 	if l != nil {
 		web := &http.Server{Handler: k.Handler(), ReadHeaderTimeout: 10 * time.Second, ErrorLog: zap.NewStdLog(zap.NewNop())}
 		go func() { _ = web.Serve(l) }()

@@ -20,6 +20,7 @@ import (
 	"holdfast/internal/lib/charset"
 	"holdfast/internal/lib/crypt"
 	"holdfast/internal/lib/directory"
+	"holdfast/internal/lib/fileowner"
 	"holdfast/internal/lib/shell"
 	"holdfast/internal/lib/timetext"
 )
@@ -51,6 +52,7 @@ func keyNewCommand() *cobra.Command {
 			if err := createKeyFile(path, key, 0o600); err != nil {
 				return err
 			}
+			cmdline.WarnOfOwner(cmd, path)
 			result := output.Object{"id": key.ID(), "file": path}
 			return output.Result(cmd, result,
 				"Wrote the master key %s. Start each member with --encryption-key=%s.\n"+
@@ -70,6 +72,7 @@ func newRecoveryKey(cmd *cobra.Command, path string) error {
 	if err := createKeyFile(path+".pub", public, 0o644); err != nil {
 		return errors.Join(err, os.Remove(path))
 	}
+	cmdline.WarnOfOwner(cmd, path)
 	result := output.Object{"id": public.ID(), "file": path, "publicFile": path + ".pub"}
 	return output.Result(cmd, result,
 		"Wrote the recovery key %s. Give the members and \"holdfast backup\" --recovery-key=%s.\n"+
@@ -144,6 +147,10 @@ func (t *tool) keyRetireCommand() *cobra.Command {
 		Long: "Remove all master keys but those in --encryption-key from one timeline (folder) of an archive. No data is rewritten.\n\n" +
 			"A cluster does that for the timeline that it writes. To other timelines it only adds its keys, because another cluster may still need theirs.",
 		RunE: onePath("key retire needs one argument, the folder of a timeline", func(cmd *cobra.Command, place string) error {
+			// The members read every timeline, and stop archiving at a file that they cannot open.
+			if err := fileowner.Check(place); err != nil {
+				return err
+			}
 			ring, err := flags.Open()
 			if err != nil {
 				return err

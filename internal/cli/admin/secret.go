@@ -51,6 +51,7 @@ func secretCommand() *cobra.Command {
 				return fmt.Errorf(`%s exists and was left as it is; "holdfast secret add" begins to change the secret of a cluster`, path)
 			}
 			if err == nil {
+				cmdline.WarnOfOwner(cmd, path)
 				result := output.Object{"file": path}
 				err = output.Result(cmd, result,
 					"Wrote %s. Copy it to each member's machine, readable only by the member's user.\n", path)

@@ -97,6 +97,7 @@ func snapshotExportCommand() *cobra.Command {
 			if s.Following.Refuses() == machine.ErrFollowing {
 				fmt.Fprintf(cmd.ErrOrStderr(), "The member followed %s, which may have later writes.\n", shell.Text(s.Following.DescribeSource()))
 			}
+			cmdline.WarnOfOwner(cmd, args[1])
 			result := output.Object{"file": args[1], "revision": s.Revision, "keys": s.Keys}
 			return output.Result(cmd, result,
 				"Snapshot saved at %s. It is at revision %d with %s.\n",
@@ -301,8 +302,8 @@ func runRestore(cmd *cobra.Command, o restore.Options, do func(*terminal.Progres
 			"If clients need them, write them with the API v3 and import again.", shell.Count(len(r.V2Keys), "key"), r.V2Keys[0])
 	}
 	warnOfRunningClusters(cmd, o, r)
-	warnOfOwner(cmd, o.DataDir)
-	warnOfOwner(cmd, o.WALDir)
+	cmdline.WarnOfOwner(cmd, o.DataDir)
+	cmdline.WarnOfOwner(cmd, o.WALDir)
 	if err := printStartCommand(cmd, o, r); err != nil || cmd.Parent().Name() == "snapshot" {
 		return err // etcd's "snapshot restore" has no JSON
 	}

@@ -94,12 +94,14 @@ func (all *contexts) find(name string) (map[string]string, error) {
 // editContexts applies edit to the user's file of saved connection settings,
 // which it creates if necessary. Only its owner can read it, because it may
 // hold passwords.
-func editContexts(edit func(*contexts) error) error {
+func editContexts(cmd *cobra.Command, edit func(*contexts) error) error {
 	path := ContextsPath()
 	if path == "" {
 		return cmdline.BadArguments("contexts need a home directory: set HOME or XDG_CONFIG_HOME")
 	}
-	if err := directory.CreateFile(path, nil, 0o600); err != nil && !errors.Is(err, fs.ErrExist) {
+	if err := directory.CreateFile(path, nil, 0o600); err == nil {
+		cmdline.WarnOfOwner(cmd, filepath.Dir(path))
+	} else if !errors.Is(err, fs.ErrExist) {
 		return err
 	}
 	return directory.UpdateFile(path, func(path string) ([]byte, error) {
@@ -209,7 +211,7 @@ settings of a context. The contexts are in ~/.config/holdfast/contexts.yaml, whi
 				return cmdline.BadArguments("write \"context %s\"", use)
 			}
 			name := strings.Join(args, "")
-			if err := editContexts(func(all *contexts) error { return change(cmd, all, name) }); err != nil {
+			if err := editContexts(cmd, func(all *contexts) error { return change(cmd, all, name) }); err != nil {
 				return err
 			}
 			err := output.Result(cmd, output.Object{"context": name}, "%s\n", strings.ReplaceAll(done, "NAME", name))

@@ -209,6 +209,7 @@ func takeBackup(ctx context.Context, c *connect.Connector, cmd *cobra.Command, p
 			saved, file.Name, shell.Size(file.Size), took, why)
 	}
 	warnOfEarlierBackups(cmd, path)
+	cmdline.WarnOfOwner(cmd, path)
 	if err := confirm(ctx, c, client, file.BackupID); err != nil {
 		cmdline.Warn(cmd, "the backup is complete, but the cluster could not record it, so \"status\" shows an earlier one: %v.", connect.PlainError(ctx, err))
 	}

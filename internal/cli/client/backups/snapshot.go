@@ -75,6 +75,7 @@ complete only if the exit code is 0.`,
 			if isStdout(path) {
 				return nil
 			}
+			cmdline.WarnOfOwner(cmd, path)
 			s := &terminal.Writer{Out: cmd.OutOrStdout()}
 			s.Printf("Snapshot saved at %s\n", path)
 			if version != "" {

@@ -107,6 +107,9 @@ func (a *adder) run(names []string) error {
 	if err != nil {
 		return err
 	}
+	if slices.ContainsFunc(newcomers, func(n newcomer) bool { return !n.hasFiles }) {
+		defer cmdline.WarnOfOwner(a.cmd, a.out)
+	}
 	for i, n := range newcomers {
 		if err := a.add(n, i); err != nil {
 			return about(n.name, err)
