@@ -82,7 +82,7 @@ const orderingRetryInterval = time.Second
 // New returns a proxy that uses client. New also changes client, so that its keys are those in the namespace. The
 // caller closes client after the proxy. With Ordering, New waits until the cluster answers or ctx ends.
 func New(ctx context.Context, client *clientv3.Client, o Options) (*Proxy, error) {
-	p := &Proxy{o: o, client: client, kv: client.KV, watcher: client.Watcher, metrics: newMetrics()}
+	p := &Proxy{o: o, client: client, kv: client.KV, watcher: newWatcher(client), metrics: newMetrics()}
 	if o.Ordering {
 		p.kv = orderedKV{ordering.NewKV(p.kv, ordering.NewOrderViolationSwitchEndpointClosure(client))}
 		for {
@@ -99,9 +99,10 @@ func New(ctx context.Context, client *clientv3.Client, o Options) (*Proxy, error
 	if o.Namespace != "" {
 		p.kv = namespace.NewKV(p.kv, o.Namespace)
 		p.watcher = namespace.NewWatcher(p.watcher, o.Namespace)
+		client.Watcher = namespace.NewWatcher(client.Watcher, o.Namespace)
 		client.Lease = namespace.NewLease(client.Lease, o.Namespace)
 	}
-	client.KV, client.Watcher = p.kv, p.watcher
+	client.KV = p.kv
 	if o.LeasingPrefix != "" {
 		kv, end, err := leasing.NewKV(client, o.LeasingPrefix)
 		if err != nil {
@@ -131,6 +132,7 @@ func (o orderedKV) Do(ctx context.Context, op clientv3.Op) (clientv3.OpResponse,
 // Close ends the proxy's own goroutines. The gRPC server must be stopped before.
 func (p *Proxy) Close() {
 	p.watch.cancel()
+	_ = p.watcher.Close() // its error is that of a stream, which the watchers have got
 	p.cluster.close()
 	for _, end := range p.close {
 		end()

@@ -81,6 +81,9 @@ func (w *sharedWatch) open(r *pb.WatchCreateRequest) {
 func (w *sharedWatch) run(responses clientv3.WatchChan, start int64) {
 	defer w.cancel()
 	for r := range responses {
+		if readRefusal(&r) {
+			continue
+		}
 		w.mu.Lock()
 		first := w.header == nil
 		if h := r.Header; h != nil {
