@@ -312,9 +312,11 @@ func (n *night) checkStory(browse holdfastpb.BrowseClient) {
 	t := n.T
 	story, err := browse.Events(t.Context(), &holdfastpb.EventsRequest{})
 	n.must(nil, err)
-	for _, e := range story.Events {
-		t.Log(time.UnixMilli(e.Time).UTC().Format("15:04:05.0"), e.Text)
-	}
+	defer func() { // after the errors, so that a summary of the log shows those
+		for _, e := range story.Events {
+			t.Log(time.UnixMilli(e.Time).UTC().Format("15:04:05.0"), e.Text)
+		}
+	}()
 	if len(story.Gaps) > 0 || strings.Count(story.String(), "was killed") != 1 {
 		t.Errorf("want one crash and no gap: %v", story.Gaps)
 	}
