@@ -48,20 +48,11 @@ func (g *Guard) checkFiles(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for _, table := range tables {
-		var interrupted error // CheckTable may report an interrupted read as damage
-		err := h.DB.CheckTable(table, func(int) error {
-			interrupted = cmp.Or(ctx.Err(), h.Err())
-			return interrupted
-		})
-		if _, damage := errors.AsType[*store.Corruption](err); damage && interrupted == nil {
-			g.node.Fail(fmt.Errorf("check the store for a member that catches up: %w", err))
-		}
-		if err != nil {
-			return cmp.Or(interrupted, err)
-		}
+	err = h.DB.CheckEach(tables, func() error { return cmp.Or(ctx.Err(), h.Err()) })
+	if _, damage := errors.AsType[*store.Corruption](err); damage {
+		g.node.Fail(fmt.Errorf("check the store for a member that catches up: %w", err))
 	}
-	return nil
+	return err
 }
 
 // hash hashes all keys at a revision; 0 means the latest.

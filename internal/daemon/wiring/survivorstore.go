@@ -1,7 +1,6 @@
 package wiring
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -35,17 +34,7 @@ func (m *Core) checkStore(ctx context.Context) error {
 		}
 	}
 	slices.SortStableFunc(tables, func(a, b store.TableFile) int { return modified[b.Path].Compare(modified[a.Path]) })
-	for _, table := range tables {
-		var interrupted error // CheckTable may report an interrupted read as damage
-		err := m.db.CheckTable(table, func(int) error {
-			interrupted = ctx.Err()
-			return interrupted
-		})
-		if err != nil {
-			return cmp.Or(interrupted, err)
-		}
-	}
-	return nil
+	return m.db.CheckEach(tables, ctx.Err)
 }
 
 // recheckStore is checkStore for the start that completes a plan.

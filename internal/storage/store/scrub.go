@@ -64,6 +64,22 @@ func (db *DB) CheckTable(t TableFile, pause Pause) error {
 	return fmt.Errorf("read the table %s: %w", t.Path, err)
 }
 
+// CheckEach calls CheckTable for these tables in their order, and returns the first error. It calls goOn before each
+// read. An error of goOn ends the check, and is never reported as damage.
+func (db *DB) CheckEach(tables []TableFile, goOn func() error) error {
+	for _, table := range tables {
+		var interrupted error
+		err := db.CheckTable(table, func(int) error {
+			interrupted = goOn()
+			return interrupted
+		})
+		if err != nil {
+			return cmp.Or(interrupted, err)
+		}
+	}
+	return nil
+}
+
 func (db *DB) isGone(path string) bool {
 	_, err := db.fs.Stat(path)
 	return isNotExist(err)
