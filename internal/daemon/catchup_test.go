@@ -109,11 +109,16 @@ func (c *equalDisks) replaceDisk(old *membertest.Member) *membertest.Member {
 	old.Stop()
 	c.Members = c.Others(old)
 	c.client = c.Client(c.Members...)
-	m := c.Add("new")
 	c.Eventually("remove", func(ctx context.Context) error { return second(c.client.MemberRemove(ctx, id)) })
-	c.Eventually("add", func(ctx context.Context) error {
-		return second(c.client.MemberAdd(ctx, []string{"http://" + m.PeerAddress}))
-	})
+	return c.addMember(c.client.MemberAdd)
+}
+
+// addMember adds a member with an empty disk, which does not run yet.
+func (c *equalDisks) addMember(
+	add func(context.Context, []string) (*clientv3.MemberAddResponse, error),
+) *membertest.Member {
+	m := c.Add("new")
+	c.Eventually("add", func(ctx context.Context) error { return second(add(ctx, []string{"http://" + m.PeerAddress})) })
 	c.Configure(m, append(c.flags, membertest.InitialCluster(c.Members...), "--initial-cluster-state=existing")...)
 	c.giveDisk(m)
 	return m
@@ -384,27 +389,68 @@ func TestFullMemberReturnsAfterDeletions(t *testing.T) {
 	})
 }
 
-// TestRecoveryBesideAMemberWithoutRoom loses one disk while another member cannot catch up. The last member makes a
-// majority with that one, but could commit nothing. So "holdfast recover" must not refuse.
-func TestRecoveryBesideAMemberWithoutRoom(t *testing.T) {
+// TestRecoveryBesideMembersWithoutRoom loses one disk while a minority cannot catch up. The running members are a
+// majority, and may have a leader, but can commit nothing. So "holdfast recover" must not refuse. While the member of
+// that disk still runs, it must.
+func TestRecoveryBesideMembersWithoutRoom(t *testing.T) {
 	skipIfShort(t)
-	membertest.Virtual(t, func(t *testing.T) {
-		c := newSites(t, 3, 0, "--snapshot-catchup-entries=1")
-		startOnGaugedDisks(c.Cluster)
-		survivor := c.Leader()
-		small, lost := c.Others(survivor)[0], c.Others(survivor)[1]
-		missed, client := small.Node().Replica.Log().LastIndex(), c.Client(survivor)
-		c.end(small)
-		for survivor.Node().Replica.Log().FirstIndex() <= missed+1 {
+	for _, voters := range []int{3, 5} {
+		membertest.RunVirtual(t, fmt.Sprint(voters), func(t *testing.T) { recoverBesideMembersWithoutRoom(t, voters) })
+	}
+}
+
+func recoverBesideMembersWithoutRoom(t *testing.T, voters int) {
+	c := newSites(t, voters, 0, "--snapshot-catchup-entries=1")
+	startOnGaugedDisks(c.Cluster)
+	survivor := c.Leader()
+	lost, small := c.Others(survivor)[0], c.Others(survivor)[1:1+voters/2]
+	missed, client := survivor.Node().Replica.Log().LastIndex(), c.Client(survivor)
+	c.end(small...)
+	for _, m := range c.Others(small...) {
+		for m.Node().Replica.Log().FirstIndex() <= missed+1 {
 			c.Put(client, "key", randomText(50_000))
 			time.Sleep(time.Second)
 		}
-		c.end(lost)
-		setRoom(noRoom, small)
-		c.launch(small)
-		c.shows(survivor, "there is no room on the disk for the snapshot", "nothing can be written")
-		if _, err := c.plan(survivor, takeover.Choice{}); err != nil {
-			t.Errorf("the recovery is refused: %v", err)
-		}
+	}
+	c.Put(client, "greeting", "hello")
+	setRoom(20_000, small...) // less than the store
+	c.launch(small...)
+	c.shows(survivor, "has run out of space")
+	if _, err := c.plan(survivor, takeover.Choice{}); err == nil || !strings.Contains(err.Error(), "a quorum") {
+		t.Fatalf("a recovery while the members with room are a majority: %v", err)
+	}
+	c.Start(survivor)
+	c.MustRead(c.Client(survivor), "greeting", "hello")
+
+	c.end(lost)
+	c.shows(c.Leader(c.Others(lost)...), "more for a snapshot", "nothing can be written")
+	survivor.End()
+	time.Sleep(10 * time.Second) // of five members, the other one with room is elected
+	if _, err := c.plan(survivor, takeover.Choice{DiscardNewer: voters == 5}); err != nil {
+		t.Fatalf("the recovery is refused: %v", err)
+	}
+	c.Start(survivor)
+	c.MustRead(c.Client(survivor), "greeting", "hello")
+	c.Put(c.Client(survivor), "key", "after the recovery")
+}
+
+// TestStaleLearnerReturns checks that a member without a vote follows the same rule. Observers are such members.
+func TestStaleLearnerReturns(t *testing.T) {
+	skipIfShort(t)
+	membertest.Virtual(t, func(t *testing.T) {
+		c := startOnEqualDisks(t, 3)
+		c.valueBytes = 50_000
+		c.fill(52)
+		learner := c.addMember(c.client.MemberAddAsLearner)
+		c.Start(learner)
+		c.Isolate(learner)
+		c.outrun(learner)
+		down := c.Others(learner, c.Leader(c.Others(learner)...))
+		down[0].Stop()
+		c.Net.HealAll()
+		c.await("the learner gives up its store", func() bool { return gaveUpStore(learner) })
+		c.await("the learner has all keys", func() bool {
+			return !learner.Node().Keyless() && learner.Node().Applied().LiveKeys == int64(len(c.ledger))
+		})
 	})
 }

@@ -75,7 +75,7 @@ func TestSentences(t *testing.T) {
 	if got := describe([]Answer{{From: "b", Status: Status{Etcd: true}}}); got != "b (an etcd)" {
 		t.Errorf("an etcd is described as %q", got)
 	}
-	if got := describeQuorum([]Answer{{From: "c"}, heard[0]}); !strings.HasPrefix(got, "b (cluster ") {
+	if got := new(Directory).describeQuorum([]Answer{{From: "c"}, heard[0]}); !strings.HasPrefix(got, "b (cluster ") {
 		t.Errorf("the member with a leader is not named: %q", got)
 	}
 }

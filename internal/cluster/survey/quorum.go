@@ -78,9 +78,31 @@ func QuorumAmong(answers []Answer) (v quorum.Verdict) {
 	return v
 }
 
+// writesWithout says whether the cluster of these answers may commit while the member of this directory is stopped.
+// Members that cannot catch up vote and keep a leader in office, but acknowledge no entry.
+func (d *Directory) writesWithout(answers []Answer) quorum.Verdict {
+	v := QuorumAmong(filter(answers, func(a Answer) bool { return !a.NoRoom }))
+	v.Led = QuorumAmong(answers).Led && !d.leaderIsStuck(answers)
+	return v
+}
+
+// leaderIsStuck reports whether the latest leader answers, and cannot commit without this member or one that lacks
+// room. Only the leader's own configuration tells that, because the others may have outdated ones. Each majority of
+// its voters then includes a member whose log a recovery compares.
+func (d *Directory) leaderIsStuck(answers []Answer) bool {
+	withoutRoom := filter(answers, func(a Answer) bool { return a.NoRoom })
+	mayAcknowledge := func(id ident.MemberID) bool {
+		return ID(id) != d.Member && !slices.ContainsFunc(withoutRoom, func(a Answer) bool { return a.Member == ID(id) })
+	}
+	return len(withoutRoom) > 0 && slices.ContainsFunc(answers, func(leader Answer) bool {
+		outdated := slices.ContainsFunc(answers, func(a Answer) bool { return a.Term > leader.Term })
+		return leader.Leads != 0 && !outdated && leader.View().Voters.Spare(mayAcknowledge) < 0
+	})
+}
+
 // describeQuorum returns the evidence that a cluster of these answers may still serve, or "" if there is none.
-func describeQuorum(answers []Answer) string {
-	switch v := QuorumAmong(answers); {
+func (d *Directory) describeQuorum(answers []Answer) string {
+	switch v := d.writesWithout(answers); {
 	case v.Majority:
 		return fmt.Sprintf("a quorum of the cluster answers (%s)", describe(answers))
 	case v.Led:

@@ -89,10 +89,10 @@ func (d *Directory) RecoveryObstacle(s Settings, answers []Answer) error {
 		return fmt.Errorf("%s is starting with a recovery or --force-new-cluster too", describe(forcing))
 	case len(originals) > 0:
 		return fmt.Errorf("this directory is a copy, and its member runs at %s", describe(originals))
-	case d.makesQuorumWith(survivors) && !QuorumAmong(survivors).Majority:
+	case d.makesQuorumWith(survivors) && !d.writesWithout(survivors).Majority:
 		return fmt.Errorf("this member makes a quorum with those that answer (%s)", describe(survivors))
-	case QuorumAmong(survivors).MayServe():
-		return errors.New(describeQuorum(survivors))
+	case d.writesWithout(survivors).MayServe():
+		return errors.New(d.describeQuorum(survivors))
 	}
 	return nil
 }
@@ -153,8 +153,8 @@ func (d *Directory) interruptedObstacle(s Settings, answers []Answer) string {
 		return a.Cluster == d.Cluster && a.Last() != 0 && apart(d.Identity, a.Identity)
 	})
 	switch foreign := d.foreignPeers(s, withData); {
-	case QuorumAmong(old).MayServe():
-		return describeQuorum(old)
+	case d.writesWithout(old).MayServe():
+		return d.describeQuorum(old)
 	case len(rivals) > 0:
 		return fmt.Sprintf("members of another recovery answer (%s)", describe(rivals))
 	case len(foreign) > 0:
