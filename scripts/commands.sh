@@ -144,6 +144,10 @@ upgrade_from() {
 		if [ "$(scripts/released.sh --commit "$release")" != "$(scripts/released.sh --commit 0.1.0)" ]; then
 			tests+='|TestMoveToSecret/from_no_TLS'
 		fi
+		# Its members begin with this build, so only the last release can open their directories.
+		if [ "$(scripts/released.sh --commit "$release")" = "$(scripts/released.sh --commit last)" ]; then
+			tests+='|TestCatchUpBesideRelease'
+		fi
 		binary=$(scripts/released.sh "$release") &&
 			HOLDFAST_RELEASED=$binary go_test_alone -run "$tests" ./test/e2e || code=1
 	done

@@ -1,0 +1,103 @@
+package e2e
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+
+	"holdfast/internal/testkit/launch"
+)
+
+// TestCatchUpOnEqualDisksIntegration returns a member to a real disk without room for a second store. Neither the
+// transfer nor the separation of its large values may raise NOSPACE.
+func TestCatchUpOnEqualDisksIntegration(t *testing.T) {
+	c, keys, stale := startWithStaleMember(t)
+	c.must(stale.Start())
+	c.verifyReturn(keys, stale)
+	c.until("the large values are in blob files again", func(ctx context.Context) error {
+		if _, err := c.client.Put(ctx, "small", ""); err != nil { // an idle member does not begin with that
+			return err
+		}
+		if bytes := blobBytes(stale); bytes < 2*c.reserve {
+			return fmt.Errorf("those have %d bytes", bytes)
+		}
+		return nil
+	})
+	if strings.Contains(stale.Log(), "free disk space is below --min-free-bytes") {
+		t.Error("the member has taken its reserve")
+	}
+}
+
+// TestCatchUpBesideReleaseIntegration lets the release in HOLDFAST_RELEASED send the snapshot, and read its keys.
+func TestCatchUpBesideReleaseIntegration(t *testing.T) {
+	release := os.Getenv("HOLDFAST_RELEASED")
+	if release == "" {
+		t.Skip("it needs the binary of a release; make upgrade runs it")
+	}
+	c, keys, stale := startWithStaleMember(t)
+	for _, m := range c.Members[:2] {
+		c.must(m.End(syscall.SIGTERM))
+		m.Server = launch.Holdfast(release)
+		c.must(m.Start())
+	}
+	c.must(stale.Start())
+	c.verifyReturn(keys, stale)
+}
+
+// startWithStaleMember fills three disks with large values. The last member is then stopped until it needs a snapshot.
+func startWithStaleMember(t *testing.T) (c *volumeCluster, keys *keyLedger, stale *launch.Member) {
+	c = startOnVolumes(t, fullDiskCase{"ext4", 3}, false, "--snapshot-catchup-entries=1")
+	stale, keys = c.Members[2], newKeyLedger(c)
+	keys.keyBytes, keys.valueBytes = 16, 100_000
+	for i := range c.Members {
+		c.leave(i, 5*c.reserve)
+	}
+	for blobBytes(stale) < c.reserve*5/2 {
+		if keys.write(2) {
+			t.Fatal("the disks are full")
+		}
+	}
+	c.takeAway(stale)
+	missed, _ := filepath.Glob(filepath.Join(stale.Dir, "log", "*.log"))
+	c.until("the others truncate their logs", func(ctx context.Context) error {
+		if _, err := c.client.Delete(ctx, strings.Repeat("no such key", 20_000)); err != nil { // takes only log
+			return err
+		}
+		for _, m := range c.Members[:2] {
+			segments, _ := filepath.Glob(filepath.Join(m.Dir, "log", "*.log"))
+			if len(segments) == 0 || filepath.Base(segments[0]) <= filepath.Base(missed[len(missed)-1]) {
+				return errors.New(m.Name + " still has the missed entries")
+			}
+		}
+		return nil
+	})
+	c.leave(2, 2*c.reserve)
+	return c, keys, stale
+}
+
+// verifyReturn checks that a member gives up its store, and then has all keys.
+func (c *volumeCluster) verifyReturn(keys *keyLedger, m *launch.Member) {
+	c.t.Helper()
+	c.away = nil
+	c.must(m.Ready(within(c.t)))
+	if !strings.Contains(m.Log(), "has deleted its outdated keys") {
+		c.t.Errorf("%s had room for a second store", m)
+	}
+	keys.verify()
+}
+
+// blobBytes returns the size of a member's blob files.
+func blobBytes(m *launch.Member) (bytes int64) {
+	files, _ := filepath.Glob(filepath.Join(m.Dir, "store-*", "*.blob"))
+	for _, name := range files {
+		if info, err := os.Stat(name); err == nil {
+			bytes += info.Size()
+		}
+	}
+	return bytes
+}
