@@ -363,7 +363,8 @@ var siteConditions = []condition{
 		"{remedy:give-votes}", nil},
 	{"newcomer-disk-full", Warning, "The disk of the joining member at {urls} is too full for the data ({cause}).",
 		"Free up space there or enlarge the disk. The member then joins by itself. If its data directory has the " +
-			"folder removed/, move that to another disk. Do not delete it while only one member has the data.", nil},
+			"folder removed/, move that to another disk. Do not delete it while only one member has the data.",
+		hidesAtMember("check-failed")},
 	{"observer-silent", Warning, "The observer {name} does not answer: {cause}." + votersUnaffected,
 		"Start it, or check its log and the network.\n{remedy:remove}", nil},
 	{"observer-cut-off", Warning, "The observer {name} has no leader, and its data is {lag} old." + votersUnaffected,

@@ -221,6 +221,10 @@ func TestNewcomerWithoutRoom(t *testing.T) {
 	s.Members[3].Connected, s.Members[3].Error = true, "this member is still starting: waiting for disk space: 5 free"
 	expect(t, Summarize(s.OverviewResponse, nil).Findings, "newcomer-disk-full",
 		"The disk of the joining member at http://m4.example:2380 is too full for the data (5 free).")
+	s.lose(2)
+	if v := Summarize(s.OverviewResponse, nil).Verdict; !strings.Contains(v.Sentence, "too full for the data (5 free)") {
+		t.Errorf("beside a silent member, the verdict is %+v", v)
+	}
 }
 
 // factsOfSides returns what a client knows that reaches one member of each side.

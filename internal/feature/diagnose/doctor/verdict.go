@@ -115,6 +115,10 @@ func (f *facts) judge(all []written) Verdict {
 	if !leaderless && f.writesStall() {
 		v.Sentence += " Too few voting members are left: nothing can be written."
 	}
+	// A joining member has no client URL yet, so a silent endpoint cannot be traced to it.
+	if newcomer := find(all, "newcomer-disk-full"); newcomer != nil && first.ID == "member-silent" {
+		v.Sentence += " " + newcomer.Sentence
+	}
 	other := find(all, "no-leader")
 	if leaderless && len(f.responding()) == 0 && other != nil && other.Finding != first.Finding {
 		v.Sentence = other.Sentence + " " + v.Sentence
