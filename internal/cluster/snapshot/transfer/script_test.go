@@ -9,7 +9,9 @@ import (
 	"io"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -45,6 +47,7 @@ import (
 //	request to=N, sent to=N               raft asks for a snapshot; the transport has finished one
 //	failed to=N, fetch to=N               the transport has given one up; member N asks the leader for one
 //	observer id=N, wrong                  facts of the sender, which sends two snapshots at a time
+//	disk free=N [quota]                   the receiver's disk shows N MiB free; quota: new tables fail all the same
 //	wait seconds=N, stop
 func TestScripts(t *testing.T) { script.Run(t, newScene) }
 
@@ -55,6 +58,7 @@ type scene struct {
 	dir      *datadir.Dir
 	source   *machine.Machine
 	stop     func()
+	disk     *gaugedDisk
 
 	raft      RaftState
 	wrong     bool
@@ -65,6 +69,24 @@ type scene struct {
 
 	mu  sync.Mutex
 	out []string
+}
+
+// gaugedDisk shows a chosen free space, which a hidden quota may deny.
+type gaugedDisk struct {
+	vfs.FS
+	free  uint64
+	quota bool
+}
+
+func (d *gaugedDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
+	return vfs.DiskUsage{AvailBytes: d.free, TotalBytes: 1 << 40}, nil
+}
+
+func (d *gaugedDisk) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
+	if d.quota && strings.Contains(name, "/incoming/") {
+		return nil, syscall.EDQUOT
+	}
+	return d.FS.Create(name, category)
 }
 
 func (s *scene) check(err error) {
@@ -117,7 +139,8 @@ func (s *scene) createFiles(fs vfs.FS, from, to ident.Identity) {
 
 func newScene(t *testing.T) script.Subject {
 	s := &scene{t: t, offered: map[string]*Incoming{}, sending: map[ident.MemberID]transport.Source{}}
-	fs := vfs.NewMem()
+	fs := &gaugedDisk{FS: vfs.NewMem(), free: 1 << 40}
+	s.disk = fs
 	from := ident.Identity{Cluster: 9, Member: 1, Incarnation: 1}
 	to := ident.Identity{Cluster: 9, Member: 2, Incarnation: 2}
 	s.createFiles(fs, from, to)
@@ -216,6 +239,8 @@ func (s *scene) Do(c script.Command) {
 		s.observers = append(s.observers, ident.MemberID(c.Int("id")))
 	case "wrong":
 		s.wrong = true
+	case "disk":
+		s.disk.free, s.disk.quota = uint64(c.Int("free"))<<20, c.Has("quota")
 	case "wait":
 		s.check(clock.Sleep(s.t.Context(), clock.System(), time.Duration(c.Int("seconds"))*time.Second))
 	case "stop":
