@@ -262,20 +262,30 @@ func TestDeletedKeysCostNothing(t *testing.T) {
 	}
 }
 
-// Only the first read pays for deleted keys. That also holds for Pebble's marks after a compaction, and for a read
-// that writes have overtaken.
+// Only the first read pays for deleted keys. That also holds for what either kind of compaction leaves in Pebble,
+// and for a read that writes have overtaken.
 func TestSecondReadSkips(t *testing.T) {
 	const deleted, few = 2000, 40
-	for _, compacted := range []bool{false, true} {
+	for _, compacted := range []string{"no", "in steps", "by a rewrite"} {
 		for name, q := range map[string]command.Range{"head": queueHead, "tail": queueTail, "oldest": queueOldest} {
-			w := newHarness(t, vfs.NewMem(), Options{})
+			if name == "tail" && compacted == "by a rewrite" {
+				continue // to find a key backwards, Pebble itself steps over the deleted range before it
+			}
+			w := newHarness(t, vfs.NewMem(), Options{RewriteVersions: deleted})
 			w.putMany("q/a", deleted/2)
 			w.putMany("q/c", deleted/2)
 			w.deleteIn(queue)
 			w.putMany("q/b", 2)
-			if compacted {
+			switch compacted {
+			case "in steps":
 				w.compact(w.s.Revision())
 				w.deleteAll()
+			case "by a rewrite":
+				w.compact(w.s.Revision())
+				noApplier := func() (func(), error) { return func() {}, nil }
+				if done, err := w.s.Rewrite(func() {}, noApplier); !done || err != nil {
+					t.Fatalf("the store was not rewritten: %v", err)
+				}
 			}
 			q.Revision = w.s.Revision()
 			w.put("q/b000000 later", "")

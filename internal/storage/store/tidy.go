@@ -18,9 +18,13 @@ const (
 )
 
 // Steps returns how many records an iterator has stepped over since NoteScan, with the marks that it does not show.
-func Steps(it *pebble.Iterator) int {
-	s := it.Stats()
-	return s.ForwardStepCount[pebble.InternalIterCall] + s.ReverseStepCount[pebble.InternalIterCall]
+func Steps(it *pebble.Iterator) int { return allSteps(it.Stats()) }
+
+// allSteps includes the records under a range deletion. Pebble steps over those one by one while they share a memtable
+// or a table with it, and counts them apart.
+func allSteps(s pebble.IteratorStats) int {
+	return s.ForwardStepCount[pebble.InternalIterCall] + s.ReverseStepCount[pebble.InternalIterCall] +
+		int(s.InternalStats.PointsCoveredByRangeTombstones)
 }
 
 // Scanned returns the steps and seeks of all iterators that NoteScan has seen.
@@ -32,7 +36,7 @@ func (db *DB) NoteScan(it *pebble.Iterator, bounds func() (lower, upper []byte))
 	it.ResetStats()
 	steps := func(kind pebble.IteratorStatsKind) int { return s.ForwardStepCount[kind] + s.ReverseStepCount[kind] }
 	seeks := s.ForwardSeekCount[pebble.InternalIterCall] + s.ReverseSeekCount[pebble.InternalIterCall]
-	db.scanned.Add(int64(steps(pebble.InternalIterCall) + seeks))
+	db.scanned.Add(int64(allSteps(s) + seeks))
 	skipped := steps(pebble.InternalIterCall) - skippedPerResult*steps(pebble.InterfaceCall)
 	if skipped < minSkipped || db.skipped.Add(int64(skipped)) < tidySkipped {
 		return
