@@ -4,13 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"net/http"
 	"os"
 	"path/filepath"
-	"strconv"
-	"strings"
 	"time"
 
 	"holdfast/bench/chart"
@@ -72,7 +69,7 @@ func (r *enduranceRun) observe(ctx context.Context, d *deployment, l *enduranceL
 	var compactedAt time.Duration
 	return atIntervals(ctx, readingInterval, func() (err error) {
 		// During a fault, the last known revision stays. That can only loosen the bound, and not for long.
-		switch revision, err := compactedRevision(web, d.Members[0]); {
+		switch revision, err := compactedRevision(ctx, web, d.Members[0]); {
 		case revision > compacted:
 			compacted, compactedAt = revision, time.Since(r.began)
 		case time.Since(r.began)-compactedAt > 2*time.Minute:
@@ -91,19 +88,8 @@ func (r *enduranceRun) observe(ctx context.Context, d *deployment, l *enduranceL
 }
 
 // compactedRevision reads the compacted revision from a member's metrics.
-func compactedRevision(web *http.Client, v *launch.Member) (int64, error) {
-	response, err := web.Get(v.ClientURL() + "/metrics")
-	if err != nil {
-		return 0, err
-	}
-	defer response.Body.Close()
-	page, err := io.ReadAll(response.Body)
-	if err != nil {
-		return 0, err
-	}
-	_, rest, _ := strings.Cut(string(page), "\netcd_debugging_mvcc_compact_revision ")
-	text, _, _ := strings.Cut(rest, "\n")
-	revision, err := strconv.ParseFloat(text, 64)
+func compactedRevision(ctx context.Context, web *http.Client, v *launch.Member) (int64, error) {
+	revision, err := usage.Metric(ctx, web, v.ClientURL(), "etcd_debugging_mvcc_compact_revision")
 	return int64(revision), err
 }
 

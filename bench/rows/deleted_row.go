@@ -4,10 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"math/rand/v2"
 	"net/http"
-	"strconv"
 	"strings"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -16,6 +14,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"holdfast/bench/load"
+	"holdfast/bench/usage"
 	"holdfast/internal/testkit/launch"
 )
 
@@ -133,24 +132,5 @@ func passJob(ctx context.Context, c *clientv3.Client, id int64) error {
 
 // scannedRecords returns how many records the member's reads of ranges have visited.
 func scannedRecords(ctx context.Context, v *launch.Member) (float64, error) {
-	const metric = "holdfast_scanned_records_total"
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, v.ClientURL()+"/metrics", nil)
-	if err != nil {
-		return 0, err
-	}
-	response, err := http.DefaultClient.Do(request)
-	if err != nil {
-		return 0, err
-	}
-	defer response.Body.Close()
-	page, err := io.ReadAll(response.Body)
-	if err != nil {
-		return 0, err
-	}
-	_, rest, found := strings.Cut(string(page), "\n"+metric+" ")
-	if !found {
-		return 0, fmt.Errorf("the member has no metric %s", metric)
-	}
-	value, _, _ := strings.Cut(rest, "\n")
-	return strconv.ParseFloat(value, 64)
+	return usage.Metric(ctx, http.DefaultClient, v.ClientURL(), "holdfast_scanned_records_total")
 }
