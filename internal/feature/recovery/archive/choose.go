@@ -254,16 +254,15 @@ func candidates(all []Summary, want RecoveryTarget) []Summary {
 }
 
 // CheckAlone returns an error if another cluster writes to the same location as the one whose timeline is in the folder own.
-// A predecessor of own does not count, although it still looks alive just after a restore.
+// A timeline that has not been written since own began does not count, although it still looks alive just after a
+// restore. If its cluster does run, it records its progress within ProgressInterval, and counts from then on.
 func CheckAlone(all []Summary, own string, now time.Time) error {
 	i := slices.IndexFunc(all, func(s Summary) bool { return s.Timeline.Folder == own })
 	if i < 0 {
 		return nil
 	}
-	related := Related(all, i)
 	for _, s := range all {
-		predecessor := s.End.Before(all[i].Began) && slices.ContainsFunc(related, func(r Summary) bool { return r.Timeline.Folder == s.Timeline.Folder })
-		if s.Timeline.Folder != own && !predecessor && s.Alive(now) {
+		if s.Timeline.Folder != own && !s.End.Before(all[i].Began) && s.Alive(now) {
 			advice := "give each cluster its own --archive"
 			apart := max(s.Last-all[i].Last, all[i].Last-s.Last)
 			if s.Cluster != 0 && s.Cluster == all[i].Cluster && apart >= DefaultRevisionBump/2 {

@@ -37,3 +37,20 @@ func TestChooseAfterRecovery(t *testing.T) {
 		}
 	}
 }
+
+// A restored cluster shares its archive only with a cluster that has written since, wherever its data came from.
+func TestCheckAloneAfterRestore(t *testing.T) {
+	began := time.Unix(3600, 0)
+	// The backup is older than the earlier timeline, so nothing links the two.
+	earlier := Summary{Timeline: Timeline{Folder: "earlier"}, Last: 30, End: began.Add(-time.Second),
+		Origin: Origin{Cluster: 7, Began: began.Add(-time.Hour), Revision: 20}}
+	restored := Summary{Timeline: Timeline{Folder: "restored"}, Last: DefaultRevisionBump + 6, End: began,
+		Origin: Origin{Cluster: 8, Began: began, Revision: DefaultRevisionBump + 6}}
+	if err := CheckAlone([]Summary{earlier, restored}, "restored", began.Add(time.Second)); err != nil {
+		t.Errorf("beside a timeline that has ended: %v", err)
+	}
+	earlier.End = began.Add(time.Second)
+	if CheckAlone([]Summary{earlier, restored}, "restored", earlier.End) == nil {
+		t.Error("a cluster that goes on writing is not reported")
+	}
+}
