@@ -15,70 +15,16 @@ import (
 
 	"holdfast/internal/config"
 	"holdfast/internal/testkit/launch"
+	"holdfast/internal/testkit/manualtest"
 	"holdfast/internal/testkit/servertest"
 )
 
-// block is a fenced block of commands of a page.
-type block struct {
-	page   string
-	line   int
-	text   string
-	parsed bool     // its commands need other programs or a person, so they are checked, but not run
-	on     []string // the addresses of the machines that run it, one after the other
-}
-
-// These comments of a page steer the tests; the rendered page does not show them. onlyParsed before a block means that its
-// commands are checked, but not run. Commands after testBegins run between the blocks, such as a Ctrl-C. afterBegins names
-// a page whose commands run first.
-const (
-	onlyParsed  = "<!-- only parsed -->"
-	testBegins  = "<!-- test: "
-	afterBegins = "<!-- after: "
-)
-
-// machines maps the first line of a block to the machines that run it. Hidden commands run where the block before them ran.
-var machines = map[string][]string{
-	"# on 10.0.0.1":     {"10.0.0.1"},
-	"# on 10.0.0.9":     {"10.0.0.9"},
-	"# on each machine": {"10.0.0.1", "10.0.0.2", "10.0.0.3"},
-}
-
 // blocksOf are the blocks of a page, those of its comments among them.
-func blocksOf(t *testing.T, page string) (blocks []block) {
+func blocksOf(t *testing.T, page string) []manualtest.Block {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join(repository, page))
+	blocks, err := manualtest.Read(repository, page)
 	if err != nil {
 		t.Fatal(err)
-	}
-	var open *block
-	var on []string
-	parsed := false
-	for i, line := range strings.Split(string(text), "\n") {
-		hidden, isTest := strings.CutPrefix(strings.TrimSuffix(line, " -->"), testBegins)
-		earlier, isAfter := strings.CutPrefix(strings.TrimSuffix(line, " -->"), afterBegins)
-		switch {
-		case open != nil && line == "```":
-			first, _, _ := strings.Cut(open.text, "\n")
-			first, _, _ = strings.Cut(first, ",")
-			if !open.parsed {
-				on = machines[first]
-			}
-			open.on = on
-			blocks, open = append(blocks, *open), nil
-		case open != nil:
-			open.text += line + "\n"
-		case line == "```sh":
-			open, parsed = &block{page: page, line: i + 2, parsed: parsed}, false
-		case line == onlyParsed:
-			parsed = true
-		case isTest:
-			blocks = append(blocks, block{page: page, line: i + 1, text: strings.ReplaceAll(hidden, "; ", "\n") + "\n", on: on})
-		case isAfter:
-			blocks = append(blocks, blocksOf(t, filepath.Join(filepath.Dir(page), earlier))...)
-		}
-	}
-	if open != nil {
-		t.Fatalf("%s:%d: the block does not end", page, open.line)
 	}
 	return blocks
 }
@@ -101,14 +47,14 @@ func pages(t *testing.T) []string {
 // namespaces are the arguments of unshare for a shell with a network and mounts of its own, whose processes all end with it.
 var namespaces = []string{"--map-root-user", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"}
 
-// TestDocsRunIntegration runs the commands of each page as a reader types them. testdata/docs/harness.sh provides the machines.
+// TestDocsRunIntegration runs the commands of each page as a reader types them.
 func TestDocsRunIntegration(t *testing.T) {
 	t.Parallel()
 	if out, err := exec.Command("unshare", append(namespaces, "ip", "link", "add", "name", "lan", "type", "bridge")...).CombinedOutput(); err != nil {
 		t.Skipf("it needs user namespaces and ip: apt install iproute2 (%v: %s)", err, out)
 	}
 	for _, page := range pages(t) {
-		blocks := slices.DeleteFunc(blocksOf(t, page), func(b block) bool { return b.parsed })
+		blocks := slices.DeleteFunc(blocksOf(t, page), func(b manualtest.Block) bool { return b.Parsed })
 		if len(blocks) == 0 {
 			continue
 		}
@@ -118,14 +64,11 @@ func TestDocsRunIntegration(t *testing.T) {
 				t.Skip(launch.NeedsDebianEtcd)
 			}
 			output := runBlocks(t, blocks)
-			// "# says: TEXT" after a command is a part of what its block prints.
 			for _, b := range blocks {
-				_, printed, _ := strings.Cut(output, b.heading())
+				_, printed, _ := strings.Cut(output, heading(b))
 				printed, _, _ = strings.Cut(printed, "\n== ")
-				for _, m := range regexp.MustCompile(`(?m)# says: (.*)$`).FindAllStringSubmatch(b.text, -1) {
-					if !strings.Contains(printed, m[1]) {
-						t.Errorf("%s:%d did not say %q:\n%s", b.page, b.line, m[1], printed)
-					}
+				if err := b.CheckOutput(printed); err != nil {
+					t.Errorf("%v:\n%s", err, printed)
 				}
 			}
 		})
@@ -133,18 +76,18 @@ func TestDocsRunIntegration(t *testing.T) {
 }
 
 // heading precedes the output of a block.
-func (b block) heading() string { return fmt.Sprintf("\n== %s:%d ==", b.page, b.line) }
+func heading(b manualtest.Block) string { return fmt.Sprintf("\n== %s ==", b) }
 
 // runBlocks runs blocks in one shell, in an empty directory, and returns what they print.
-func runBlocks(t *testing.T, blocks []block) string {
+func runBlocks(t *testing.T, blocks []manualtest.Block) string {
 	script := ". $REPOSITORY/test/e2e/testdata/docs/harness.sh\nip link set lo up\n"
 	for _, b := range blocks {
-		script += "echo '" + b.heading() + "'\n"
-		if b.on == nil {
-			script += strings.ReplaceAll(b.text, "./bin/holdfast", "holdfast")
+		script += "echo '" + heading(b) + "'\n"
+		if b.On == nil {
+			script += strings.ReplaceAll(b.Script(), "./bin/holdfast", "holdfast")
 		}
-		for _, address := range b.on {
-			script += fmt.Sprintf("on %s '%s'\n", address, strings.ReplaceAll(b.text, "'", `'\''`))
+		for _, address := range b.On {
+			script += fmt.Sprintf("on %s '%s'\n", address, strings.ReplaceAll(b.Script(), "'", `'\''`))
 		}
 	}
 	dir := t.TempDir()
@@ -163,12 +106,14 @@ func runBlocks(t *testing.T, blocks []block) string {
 	defer cancel()
 	shell := exec.CommandContext(ctx, "unshare", append(namespaces, "bash", "-c", script)...)
 	shell.Dir = dir
-	shell.Env = []string{"PATH=" + bin + ":" + os.Getenv("PATH"), "HOME=" + dir, "TOP=" + dir, "REPOSITORY=" + root,
-		"HOLDFAST_BCRYPT_COST=4", "HOLDFASTCTL_DIAL_TIMEOUT=1m", "HOLDFASTCTL_COMMAND_TIMEOUT=1m"} // for a busy machine
+	forBusyMachine := []string{"HOLDFAST_BCRYPT_COST=4", "HOLDFASTCTL_DIAL_TIMEOUT=1m", "HOLDFASTCTL_COMMAND_TIMEOUT=1m"}
+	path := bin + ":" + filepath.Join(root, manualtest.Programs) + ":" + os.Getenv("PATH")
+	shell.Env = append([]string{"PATH=" + path, "HOME=" + dir, "TOP=" + dir, "REPOSITORY=" + root, "SERVICE_UID=0",
+		"EVERYWHERE=" + strings.Join(forBusyMachine, " ")}, forBusyMachine...)
 	shell.WaitDelay = 10 * time.Second
 	output, err := shell.CombinedOutput()
 	if err != nil {
-		logs := exec.Command("sh", "-c", "tail -n 8 *.log */home/*.log | cut -c 1-400")
+		logs := exec.Command("sh", "-c", "tail -n 8 *.log 10.*/*.log 10.*/home/*.log | cut -c 1-400")
 		logs.Dir = dir
 		ends, _ := logs.Output()
 		t.Fatalf("%v\n%s\n%s", err, output, ends)
@@ -177,28 +122,30 @@ func runBlocks(t *testing.T, blocks []block) string {
 }
 
 // commandLines returns the commands of a block that call holdfast, as words, without placeholders.
-func commandLines(b block) (lines [][]string) {
-	text := strings.ReplaceAll(b.text, "\\\n", " ")
+func commandLines(b manualtest.Block) (lines [][]string) {
+	text := strings.ReplaceAll(b.Text, "\\\n", " ")
 	for _, line := range strings.Split(text, "\n") {
 		line, _, _ = strings.Cut(line, " #")
-		words := strings.Fields(line)
+		words := strings.Fields(strings.NewReplacer(";", " ; ", ")", " ; ", "'", " ").Replace(line))
 		i := slices.IndexFunc(words, func(w string) bool { return w == "holdfast" || w == "./bin/holdfast" })
 		if i < 0 || strings.HasPrefix(line, "#") || i > 0 && words[0] == "docker" && words[1] != "run" {
 			continue
 		}
-		if i > 0 && !slices.Contains([]string{"--", "|", "&&", "sudo"}, words[i-1]) && !strings.Contains(words[i-1], "=") {
+		if i > 0 && !slices.Contains([]string{"--", "|", "&&", "sudo", "until", "do"}, words[i-1]) && !strings.Contains(words[i-1], "=") {
 			continue // a name, not a call
 		}
 		var call []string
 		for _, w := range words[i+1:] {
-			if w == "&" || w == "|" || w == ">" || w == "--" || strings.HasPrefix(w, "<<") || w == "&&" {
+			if slices.Contains([]string{"&", "|", ">", "--", "&&", ";"}, w) || strings.HasPrefix(w, "<<") {
 				break
 			}
 			if w != "..." {
 				call = append(call, strings.Trim(w, `"'`))
 			}
 		}
-		lines = append(lines, call)
+		if len(call) == 0 || !strings.HasPrefix(call[0], "$") { // the walks run a command that is a variable
+			lines = append(lines, call)
+		}
 	}
 	return lines
 }
@@ -277,7 +224,7 @@ func TestDocsCommandsIntegration(t *testing.T) {
 	for _, page := range pages(t) {
 		for _, b := range blocksOf(t, page) {
 			for _, words := range commandLines(b) {
-				checkLine(t, fmt.Sprintf("%s:%d", b.page, b.line), words)
+				checkLine(t, b.String(), words)
 				n++
 			}
 		}

@@ -1,6 +1,6 @@
 # The shell functions under which docs_test.go runs the commands of a page. The shell has network, mount and process
 # namespaces of its own, so the commands run with the addresses, ports and paths that the page shows.
-# TOP is the directory of the test, and REPOSITORY the root of the repository.
+# internal/testkit/manualtest/programs provides the machines, and describes the variables.
 # shellcheck shell=bash
 set -eu
 
@@ -52,56 +52,17 @@ healthy() {
 	out=$(holdfast status "$@") && grep 'All 3 voting members' <<<"$out"
 }
 
-# machine makes a machine with the given address, and with its own /etc and /var/lib. All machines share /mnt.
-machine() {
-	local dir=$TOP/$1 link=link${1//./}
-	if ! ip link show lan >/dev/null 2>&1; then
-		ip link add name lan up type bridge
-		mount -t tmpfs none /mnt
-		mkdir /mnt/archive /mnt/backup
-	fi
-	mkdir -p "$dir/etc/"{default,cron.d} "$dir/lib" "$dir/home"
-	cp -r /etc/{hosts,nsswitch.conf,alternatives} "$dir/etc"
-	# The namespace has one user, so the service's user is another name for root.
-	printf '%s:x:0:0::/:/bin/sh\n' root holdfast >"$dir/etc/passwd"
-	: >"$dir/environment"
-	unshare --net --mount sh -c "mount --bind $dir/etc /etc && mount --bind $dir/lib /var/lib && echo \$\$ >$dir/pid && exec sleep infinity" >/dev/null 2>&1 &
-	await test -s "$dir/pid"
-	ip link add name "$link" up master lan type veth peer name eth0 netns $!
-	nsenter --target $! --net sh -c "ip link set lo up && ip link set eth0 up && ip address add $1/16 dev eth0"
-}
-
 # on runs commands on a machine. Later commands there get the variables that they export.
 on() {
-	local dir=$TOP/$1
-	[ -d "$dir" ] || machine "$1"
-	nsenter --target "$(cat "$dir/pid")" --net --mount bash -c ". $REPOSITORY/test/e2e/testdata/docs/harness.sh
-		. $dir/environment; cd $dir/home; export HOME=$dir/home
+	[ -e "$TOP/$1" ] || machine "$1"
+	ssh "$1" ". $REPOSITORY/test/e2e/testdata/docs/harness.sh
+		[ ! -e ../environment ] || . ../environment
 $2
-		export -p >$dir/environment"
+		export -p >$TOP/$1/environment"
 }
 
-# The following functions stand in for a machine's programs. The tests in packaging run the real package and unit.
-
-apt() {
-	mkdir -p /etc/holdfast /var/lib/holdfast
-	echo HOLDFAST_AUTO_COMPACTION_RETENTION=1h >/etc/holdfast/holdfast.env
-}
-
-systemctl() {
-	case $1 in stop | restart) stop "$(cat service.pid)" ;; esac
-	case $1 in enable | start | restart) ;; *) return ;; esac
-	: >service.log
-	# shellcheck disable=SC2046
-	env $(sed -n 's/^Environment=//p' "$REPOSITORY/packaging/holdfast.service") $(grep -h ^HOLDFAST_ /etc/holdfast/holdfast.env /etc/default/holdfast) \
-		holdfast serve >>service.log 2>&1 &
-	echo $! >service.pid
-	[[ $* == *--no-block* ]] || await grep -q 'ready to serve' service.log
-}
-
-scp() { cp -p "$1" "$TOP/${2%%:*}${2#*:}"; }
-
-runuser() { "${@:4}"; }
+# The reader presses Enter at each question.
+read() { :; }
 
 # own_certificates makes ca.crt, and member.crt with member.key for the given address.
 own_certificates() {

@@ -1,0 +1,145 @@
+package year
+
+import (
+	"fmt"
+	"os"
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// The steps that save and restore data.
+
+// switchArchiveOn also serves to move the archive to an empty directory.
+func (w *walk) switchArchiveOn() {
+	dir, err := os.MkdirTemp("/mnt", "archive-")
+	w.must(err)
+	w.paste(w.pick(w.members), "archive", variables{"MEMBERS": words(w.members), "ARCHIVE": dir})
+	w.past.archive, w.past.archived = dir, nil
+}
+
+func (w *walk) backUp() {
+	on := w.pick(w.members)
+	var keys string
+	if _, err := os.Stat(w.pathOn(on, keyFile)); err == nil {
+		keys = "--encryption-key=" + keyFile + " --recovery-key=/etc/holdfast/recovery.pub"
+	}
+	if w.past.rotatedSinceBackup {
+		keys += " --full"
+	}
+	output := w.paste(on, "backup", variables{"BACKUPS": backups, "KEYS": keys})
+	w.past.backup = w.pointAt(w.number(output, `up to revision (\d+)`))
+	w.past.backup.plain = keys == ""
+	w.past.rotatedSinceBackup = false
+}
+
+const snapshotFile = "before-upgrade.db"
+
+func (w *walk) saveSnapshot(on *machine) {
+	output := w.shell(on, "holdfast snapshot save "+snapshotFile+" && holdfast snapshot status -w json "+snapshotFile)
+	p := w.pointAt(w.number(output, `"revision":(\d+)`))
+	w.past.snapshot = &p
+}
+
+// number returns the number that a pattern finds in a command's output.
+func (w *walk) number(output, pattern string) int64 {
+	m := regexp.MustCompile(pattern).FindStringSubmatch(output)
+	if m == nil {
+		w.t.Fatalf("there is no %q in: %s", pattern, output)
+	}
+	n, err := strconv.ParseInt(m[1], 10, 64)
+	w.must(err)
+	return n
+}
+
+// keyFlags returns the flags that the manual asks for to restore some files.
+func (w *walk) keyFlags(plain, oldKeys bool) (flags string) {
+	if !w.shape.encrypted {
+		return ""
+	}
+	flags = " --encryption-key=" + keyFile
+	if oldKeys {
+		flags += ",old.key"
+	}
+	if plain {
+		flags += " --allow-unencrypted"
+	}
+	return flags
+}
+
+// A source is a row of the manual's table of restores.
+type source struct {
+	owner, command string
+	point
+	knowsLater bool // it shows the revisions that clients have seen since
+}
+
+func (w *walk) backupSource() source {
+	flags := w.keyFlags(w.past.backup.plain, w.past.rotatedSinceBackup)
+	return source{"root", "restore " + backups + flags, w.past.backup, false}
+}
+
+func (w *walk) archiveSource(flags string, p point) source {
+	return source{"holdfast", "restore " + w.past.archive + flags + w.keyFlags(p.plain, false), p, true}
+}
+
+// restoreFrom calls restore with the source's command. If that lists several timelines, the operator names the right one.
+func (w *walk) restoreFrom(s source, restore func(command string) (string, error)) {
+	output, err := restore(s.command)
+	if err != nil && s.timeline != "" && strings.Contains(output, s.timeline) {
+		_, err = restore(strings.Replace(s.command, w.past.archive, s.timeline, 1))
+	}
+	w.must(err)
+}
+
+// earlierPoint chooses the end of any step since the archive was switched on, also one that a restore has discarded.
+func (w *walk) earlierPoint() point { return w.past.archived[w.random.IntN(len(w.past.archived))] }
+
+func (w *walk) restoreTime() {
+	p := w.earlierPoint()
+	w.restoreOn(w.pick(w.voters()), w.archiveSource(" --at="+p.time.UTC().Format(time.RFC3339Nano), p))
+}
+
+func (w *walk) restoreRevision() {
+	p := w.earlierPoint()
+	w.restoreOn(w.pick(w.voters()), w.archiveSource(fmt.Sprint(" --to-revision=", p.revision), p))
+}
+
+func (w *walk) restoreBackup() {
+	w.restoreOn(w.pick(w.voters()), w.backupSource())
+}
+
+func (w *walk) restoreSnapshot() {
+	on := w.pick(w.voters())
+	if w.past.snapshot == nil {
+		w.saveSnapshot(on)
+	}
+	w.restoreOn(on, source{"root", "snapshot restore " + snapshotFile + w.keyFlags(false, false), *w.past.snapshot, false})
+	w.past.snapshot = nil
+}
+
+// restoreOn pastes the block, and then does for the clients what the manual says.
+func (w *walk) restoreOn(on *machine, s source) {
+	// A member that is down is started by the block.
+	w.down = nil
+	mayReuseRevisions := !s.knowsLater && s.history != w.past.history
+	w.restoreFrom(s, func(command string) (string, error) {
+		values := variables{"MEMBERS": words(w.members), "OWNER": s.owner, "RESTORE": command}
+		return w.tryPaste(on, "restore", values, hooks{asks: func(string) { w.setBack(s.point) }})
+	})
+	for _, m := range w.members {
+		m.dataDir = dataDir{}
+	}
+	if mayReuseRevisions {
+		w.restartWatcher()
+	}
+
+	w.await("the restore has set users and passwords back (Y3, Y5)", func() error { return w.checkAccess(on) })
+	w.mendCredentials(strings.HasPrefix(s.command, "snapshot"))
+	if w.random.IntN(2) == 0 { // the operator is satisfied
+		for _, m := range w.members {
+			w.shell(m, "rm -rf "+volume+"/member.old-*")
+		}
+	}
+}
