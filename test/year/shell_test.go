@@ -116,7 +116,9 @@ func (w *walk) tryScript(on *machine, title, script string, h hooks) (string, er
 	var output strings.Builder
 	limit := fmt.Sprint(longestScript.Seconds())
 	shell := exec.Command("timeout", limit, "ssh", on.address, prelude+script)
-	shell.Stdin = strings.NewReader("y\n") // for a command that asks at a terminal
+	keyboard, err := shell.StdinPipe()
+	w.must(err)
+	fmt.Fprintln(keyboard, "y") // for a command that asks at a terminal
 	shell.Stdout = io.MultiWriter(&output, w.transcript)
 	shell.Stderr, shell.ExtraFiles = shell.Stdout, []*os.File{reportsOfShell, answersOfShell}
 	w.must(shell.Start())
