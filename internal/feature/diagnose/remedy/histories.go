@@ -13,6 +13,7 @@ var (
 		steps: "Make sure that the lost members stay down, and stop only that survivor. As its user and with its " +
 			`settings, run "holdfast recover" there, and start it. The others rejoin, as observers if they were ` +
 			`down. To give them votes, run "holdfast member roles --voters=NAMES".`,
+		Block: "operations/sites.md#lose-the-main-site",
 	}
 	ForceNewCluster = &Remedy{
 		Name:  "force-new-cluster",
@@ -38,6 +39,7 @@ var (
 		cost: "With that flag, an old copy of a disk can take a member's place.",
 		steps: "Put all new addresses into --peers or --initial-cluster, and restart every member with " +
 			"--new-addresses. Leave the flag out once they have recorded their addresses.",
+		Block: "operations/cluster.md#machines-get-new-addresses",
 	}
 )
 

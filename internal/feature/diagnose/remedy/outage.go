@@ -14,6 +14,7 @@ var (
 		steps: "Make sure that the lost members never start with their old data. Stop all survivors, and move their " +
 			`data directories away. Run "holdfast restore ARCHIVE --data-dir=DIRECTORY" for one member. ` +
 			restoreFlags + " Start it. " + othersJoin,
+		Block: "operations/backup.md#restore-to-a-time",
 	}
 	KeepDiverged = &Remedy{
 		Name:  "keep-diverged",

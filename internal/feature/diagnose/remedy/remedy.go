@@ -63,6 +63,7 @@ type Remedy struct {
 	goal  string // an imperative in lower case, without the full stop
 	cost  string
 	steps string
+	Block string // the section of the manual that has the steps as a block to paste, if there is one
 }
 
 // Summary returns the goal and the cost. They are the same in every text of the remedy, but for the first letter's case.
@@ -80,6 +81,9 @@ func (r *Remedy) For(s Shape) (text string, holds Fact) {
 		}
 	}
 	text = r.Summary() + " " + r.steps
+	if r.Block != "" {
+		text += " See " + InManual(r.Block) + "."
+	}
 	if unknown == nil {
 		return strings.ToUpper(text[:1]) + text[1:], Yes
 	}

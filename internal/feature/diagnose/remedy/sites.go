@@ -7,4 +7,5 @@ var GiveVotes = &Remedy{
 	goal:  "let all three vote",
 	cost:  "Each write then needs two of them, and all other members become observers.",
 	steps: `Run "holdfast member roles --voters={voters}". Then move the marks :observer in the members' lists.`,
+	Block: "operations/sites.md#switch-sites",
 }

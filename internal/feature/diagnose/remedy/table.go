@@ -71,6 +71,7 @@ var (
 		goal:  "let it join again",
 		cost:  "It has no vote until it has copied the data.",
 		steps: "Move its files away, and start it with the same --peers and an empty data directory.",
+		Block: "operations/cluster.md#replace-a-lost-disk",
 	}
 	Replace = &Remedy{
 		Name:  "replace",
@@ -94,7 +95,8 @@ var (
 		cost:  "Later writes are lost.",
 		steps: `Stop all members, and move their data directories away. Run "holdfast restore SOURCE --data-dir=DIRECTORY" ` +
 			"at one member. " + restoreFlags + " Start all as usual. Several members without --peers must each be " +
-			"restored, as " + InManual("operations/backup.md#restore-to-a-time") + " says.",
+			"restored.",
+		Block: "operations/backup.md#restore-to-a-time",
 	}
 	RecordAddress = &Remedy{
 		Name:  "record-address",
