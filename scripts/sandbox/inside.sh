@@ -38,6 +38,6 @@ blocks() {
 	awk -v heading="$2" '
 		/^```/ { file = $0 == "```sh" && found ? "block-" ++n : ""; next }
 		file { print >file; next }
-		sub(/^##+ /, "") { found = $0 == heading }
+		sub(/^#+ /, "") { found = $0 == heading }
 		END { if (!n) { print "The manual has no commands under: " heading; exit 1 } }' "$repository/docs/operations/$1"
 }

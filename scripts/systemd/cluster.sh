@@ -12,13 +12,16 @@ follow() {
 		where=("${machines[@]}")
 		if [[ $(head -1 "block-$block") =~ 10\.0\.0\.(.) ]]; then where=("${BASH_REMATCH[1]}"); fi
 		for i in "${where[@]}"; do
-			must "on $i: $(sed -n 2p "block-$block")" on "$i" "TIME='${TIME:-}'; $(<"block-$block")"
+			must "on $i: $(sed -n 2p "block-$block")" on "$i" "$(<"block-$block")"
 			while read -r text; do
 				grep -qF "$text" said || { note "It does not say: $text"; cat said; exit 1; }
-			done < <(sed -n '/holdfast restore/d; s/.*# says: //p' "block-$block") # a restore also has the ledger's keys
+			done < <(sed -n 's/.*# says: //p' "block-$block")
 		done
 	done
 }
+
+# paste runs a procedure's block on the first machine. $2 corrects its variables, and Enter answers its question.
+paste() { must "$1" on 1 "read() { :; }; $(sed "1a ${2:-}" block-1)"; }
 
 # under_load runs a function while a client writes, and prints its longest pause. No acknowledged write may be lost.
 under_load() {
@@ -50,17 +53,16 @@ for i in 1 2 3; do reach "systemctl shows the health of member $i" shows $i '^(L
 
 switching_the_archive_on() {
 	blocks backup.md "Switch the archive on"
-	follow 1
+	paste "the archive is switched on"
 	reach "the archive has a base backup" on 1 'holdfast archive verify /mnt/archive'
 	follow 2
 }
 under_load switching_the_archive_on
 
 a_rolling_upgrade() {
-	for i in 1 2 3; do
-		must "member $i is upgraded" on $i 'dpkg --install holdfast_*.deb; systemctl restart holdfast'
-		healthy
-	done
+	blocks upgrade.md Upgrade
+	mv block-2 block-1
+	paste "the members are upgraded"
 }
 under_load a_rolling_upgrade
 
@@ -77,7 +79,7 @@ under_load reboots
 
 replacing_a_disk() {
 	blocks cluster.md "Replace a lost disk"
-	follow 1
+	paste "the disk is replaced"
 }
 under_load replacing_a_disk
 
@@ -117,7 +119,7 @@ reach "systemctl shows the lost quorum" shows 1 unhealthy
 reach "the journal has it as a warning" says '^\{"level":"warn".*unhealthy' on 1 'journalctl -u holdfast -p warning -o cat'
 must "and no other levels" fails says '"level":"info"' on 1 'journalctl -u holdfast -p warning -o cat'
 blocks backup.md "Restore to a time"
-follow 1 2 4
+paste "the time is restored" "MEMBERS='10.0.0.1 10.0.0.2 10.0.0.4' RESTORE='restore /mnt/archive --at=$TIME'"
 healthy
-follow 5
+must "the deleted key is back" says hello on 1 'holdfast get greeting'
 must "the restored cluster has all keys" test "$(count)" = "$keys"

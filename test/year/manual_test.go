@@ -3,8 +3,10 @@ package year
 import (
 	"io/fs"
 	"os"
+	"strings"
 	"testing"
 
+	"holdfast/internal/feature/diagnose/remedy"
 	"holdfast/internal/testkit/manualtest"
 )
 
@@ -40,6 +42,19 @@ func readPage(t *testing.T, page string) []manualtest.Block {
 		t.Fatal(err)
 	}
 	return blocks
+}
+
+// TestRemedies: the section that a remedy names has the block of a procedure.
+func TestRemedies(t *testing.T) {
+	sections := map[string]bool{}
+	for _, b := range readManual(t) {
+		sections[strings.TrimPrefix(b.Page, "docs/")+"#"+strings.ReplaceAll(strings.ToLower(b.Section), " ", "-")] = true
+	}
+	for _, r := range remedy.All {
+		if r.Block != "" && !sections[r.Block] {
+			t.Errorf("the remedy %s leads to %s, which has no procedure", r.Name, r.Block)
+		}
+	}
 }
 
 // TestBlocks: each procedure has its blocks in the manual, and walks run each block that is left to them.

@@ -28,6 +28,7 @@ const Programs = "internal/testkit/manualtest/programs"
 type Block struct {
 	Page      string
 	Line      int
+	Section   string // the heading above it
 	Text      string
 	Procedure string   // its name, if it is one
 	Hidden    bool     // it is a comment
@@ -57,7 +58,7 @@ func Read(repository, page string) (blocks []Block, err error) {
 	}
 	var next Block
 	var on []string // hidden commands run where the block before them ran
-	open := false
+	section, open := "", false
 	for i, line := range strings.Split(string(text), "\n") {
 		var kind, argument string
 		if m := comment.FindStringSubmatch(line); m != nil {
@@ -73,7 +74,9 @@ func Read(repository, page string) (blocks []Block, err error) {
 		case open:
 			next.Text += line + "\n"
 		case line == "```sh":
-			next.Page, next.Line, open = page, i+2, true
+			next.Page, next.Line, next.Section, open = page, i+2, section, true
+		case strings.HasPrefix(line, "#"):
+			section = strings.TrimLeft(line, "# ")
 		case kind == "only parsed":
 			next.Parsed = true
 		case kind == "procedure":
