@@ -66,6 +66,8 @@ func (w *walk) declared(f finding) bool {
 		return about.replaced
 	case "repeated-crashes":
 		return about.crashes >= 3
+	case "leader-changes": // a walk has the restarts of a year within minutes
+		return true
 	case "slow-sync", "slow-apply", "slow-peer", "election-too-short": // many clusters share the processors
 		return true
 	}
