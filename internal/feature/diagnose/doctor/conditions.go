@@ -359,7 +359,8 @@ var siteConditions = []condition{
 	{"one-copy", Warning, "After the recovery, only {name} has the data.",
 		"Start the other members of the peer list; they copy it by themselves. " +
 			"If there are none, take a backup now.", nil},
-	{"one-voter", Warning, "Only {name} votes, so its loss stops the cluster. {others} only observe.",
+	{"one-voter", Warning, "Only {name} votes, so its loss stops the cluster. {others} only observe, until " +
+		`"holdfast member roles" gives them votes.`,
 		"{remedy:give-votes}", nil},
 	{"newcomer-disk-full", Warning, "The disk of the joining member at {urls} is too full for the data ({cause}).",
 		"Free up space there or enlarge the disk. The member then joins by itself. If its data directory has the " +

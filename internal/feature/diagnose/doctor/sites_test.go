@@ -207,7 +207,9 @@ func TestSoleVoter(t *testing.T) {
 		got := Summarize(s.OverviewResponse, nil)
 		advised := strings.Contains(fmt.Sprint(got.Verdict.Steps), "member roles --voters=m1,m2,m3")
 		found, urged := got.Verdict.Finding == "one-voter", strings.Contains(got.Verdict.Next, "roles")
-		if found != want || advised != want || urged {
+		// For a warning, status prints the sentence without the steps.
+		named := len(got.Findings) > 0 && strings.Contains(got.Findings[0].Sentence, "member roles")
+		if found != want || advised != want || named != want || urged {
 			t.Errorf("with marks from member %d on: %+v", firstMarked+1, got.Verdict)
 		}
 	}
