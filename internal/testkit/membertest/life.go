@@ -243,12 +243,18 @@ func (l *life) own(socket io.Closer, err error) error {
 	return nil
 }
 
-// closeSockets closes all listeners and connections, as the system does when a process ends.
+// closeSockets closes all listeners and connections, as the system does when a process ends. The
+// listeners come last. A member stops by itself when it loses one, and would hand over its leadership by a connection
+// that is still open.
 func (l *life) closeSockets() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for _, socket := range l.mu.sockets {
-		_ = socket.Close()
+	for _, listeners := range []bool{false, true} {
+		for _, socket := range l.mu.sockets {
+			if _, isListener := socket.(net.Listener); isListener == listeners {
+				_ = socket.Close()
+			}
+		}
 	}
 	l.mu.sockets, l.mu.killed = nil, true
 }
