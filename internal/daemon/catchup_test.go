@@ -295,7 +295,8 @@ func TestDivergedMemberKeepsItsStore(t *testing.T) {
 }
 
 // TestKeylessMemberAsksByItself restarts a keyless member under a leader that still has its entries, and so sends no
-// snapshot. The quorum depends on the member.
+// snapshot. The quorum depends on the member. While another program has its room, it still acknowledges entries, so it
+// must count against a recovery.
 func TestKeylessMemberAsksByItself(t *testing.T) {
 	skipIfShort(t)
 	membertest.Virtual(t, func(t *testing.T) {
@@ -319,7 +320,15 @@ func TestKeylessMemberAsksByItself(t *testing.T) {
 		c.await("the member gives up its store", func() bool { return gaveUpStore(stale) })
 		first.Kill()
 		c.cutPower(stale)
+		diskOf(stale).size.Store(diskOf(stale).used() + 2*tightReserve)
 		stale.Launch()
+		c.await("the member lacks room", func() bool { return logged(stale, "abandoned a snapshot") })
+		c.Put(c.Client(second), "needs both members", "")
+		code, page := membertest.Get(t, "http://"+stale.PeerAddress+"/peers")
+		if code != http.StatusOK || strings.Contains(page, "noRoom") {
+			t.Errorf("the member answers a survey with %d %s", code, page)
+		}
+		diskOf(stale).size.Store(equalDiskBytes)
 		c.verify(stale)
 		if c.Leader(second, stale) != second || gaveUpStore(stale) {
 			t.Error("the member leads, or has started with its store")

@@ -38,6 +38,7 @@ import (
 
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/cluster/quorum"
+	"holdfast/internal/cluster/snapshot/transfer"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/member"
 	"holdfast/internal/storage/datadir"
@@ -62,8 +63,8 @@ type Status struct {
 	// 0.6.0 tell neither.
 	Leader quorum.Contact `json:"leader,omitzero"`
 	Joint  *Joint         `json:"joint,omitempty"`
-	// NoRoom says that it needs a snapshot and has no room for it. It votes, but acknowledges no entry. Releases up to
-	// 0.7.0 do not tell that.
+	// NoRoom says that it has no room for a snapshot beyond the end of its log. It votes, but acknowledges no entry.
+	// Releases up to 0.7.0 do not tell that.
 	NoRoom bool `json:"noRoom,omitempty"`
 	// Ran has the members that it knows to have run, and Removed those that it knows to be removed. Only 0.3.0 reads Ran.
 	Ran     []ID `json:"ran,omitempty"`
@@ -115,7 +116,10 @@ func StatusOf(n *node.Node, met func(ident.MemberID) uint64) Status {
 		LastIndex: last.Index, LastTerm: last.Term, Members: []Member{}}
 	s.Unapplied = last.Index > n.Applied().Position.Index // before the members are read, which these entries may change
 	s.Leader, s.Joint = n.LeaderContact(), JointOf(n.Voters())
-	s.NoRoom = n.Snapshots.Shortage() != nil
+	if lacks := n.Snapshots.Shortage(); lacks != nil {
+		// A member that has given up its store also lacks a snapshot, but acknowledges entries if its log is up to date.
+		s.NoRoom = quorum.IsNewer(transfer.PositionOf(lacks.Offer.GetSnapshot().GetMetadata()), last)
+	}
 	if state.Leading {
 		s.Leads = s.Term
 	}
