@@ -224,7 +224,8 @@ func TestNewcomerWithoutRoom(t *testing.T) {
 	expect(t, Summarize(s.OverviewResponse, nil).Findings, "newcomer-disk-full",
 		"The disk of the joining member at http://m4.example:2380 is too full for the data (5 free).")
 	s.lose(2)
-	if v := Summarize(s.OverviewResponse, nil).Verdict; !strings.Contains(v.Sentence, "too full for the data (5 free)") {
+	if v := Summarize(s.OverviewResponse, nil).Verdict; !strings.Contains(v.Sentence, "too full for the data (5 free)") ||
+		!strings.Contains(fmt.Sprint(v.Steps), "removed/") {
 		t.Errorf("beside a silent member, the verdict is %+v", v)
 	}
 }

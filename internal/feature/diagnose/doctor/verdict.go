@@ -117,7 +117,7 @@ func (f *facts) judge(all []written) Verdict {
 	}
 	// A joining member has no client URL yet, so a silent endpoint cannot be traced to it.
 	if newcomer := find(all, "newcomer-disk-full"); newcomer != nil && first.ID == "member-silent" {
-		v.Sentence += " " + newcomer.Sentence
+		v.Sentence, v.Steps = v.Sentence+" "+newcomer.Sentence, slices.Concat(v.Steps, newcomer.steps)
 	}
 	other := find(all, "no-leader")
 	if leaderless && len(f.responding()) == 0 && other != nil && other.Finding != first.Finding {
