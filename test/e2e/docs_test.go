@@ -106,7 +106,8 @@ func runBlocks(t *testing.T, blocks []manualtest.Block) string {
 	defer cancel()
 	shell := exec.CommandContext(ctx, "unshare", append(namespaces, "bash", "-c", script)...)
 	shell.Dir = dir
-	forBusyMachine := []string{"HOLDFAST_BCRYPT_COST=4", "HOLDFASTCTL_DIAL_TIMEOUT=1m", "HOLDFASTCTL_COMMAND_TIMEOUT=1m"}
+	forBusyMachine := []string{"HOLDFAST_BCRYPT_COST=4", "HOLDFASTCTL_DIAL_TIMEOUT=1m",
+		"HOLDFASTCTL_COMMAND_TIMEOUT=1m"}
 	path := bin + ":" + filepath.Join(root, manualtest.Programs) + ":" + os.Getenv("PATH")
 	shell.Env = append([]string{"PATH=" + path, "HOME=" + dir, "TOP=" + dir, "REPOSITORY=" + root, "SERVICE_UID=0",
 		"EVERYWHERE=" + strings.Join(forBusyMachine, " ")}, forBusyMachine...)
@@ -131,7 +132,8 @@ func commandLines(b manualtest.Block) (lines [][]string) {
 		if i < 0 || strings.HasPrefix(line, "#") || i > 0 && words[0] == "docker" && words[1] != "run" {
 			continue
 		}
-		if i > 0 && !slices.Contains([]string{"--", "|", "&&", "sudo", "until", "do"}, words[i-1]) && !strings.Contains(words[i-1], "=") {
+		beforeCall := []string{"--", "|", "&&", "sudo", "until", "do"}
+		if i > 0 && !slices.Contains(beforeCall, words[i-1]) && !strings.Contains(words[i-1], "=") {
 			continue // a name, not a call
 		}
 		var call []string

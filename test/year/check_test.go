@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"encoding/base64"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -20,22 +21,23 @@ import (
 
 // check checks all invariants, and adds the present to the points of the archive.
 func (w *walk) check() {
-	c := w.clients
-	w.await("status shows the members, and only declared findings (Y1)", w.checkStatus)
+	c, at := w.clients, w.pick(w.members)
+	w.await("status shows the members, and only declared findings (Y1)", func() error { return w.checkStatus(at) })
 
-	w.await("the client with a certificate writes (Y2)", c.writes)
 	w.await("the tenant writes (Y2)", c.tenantWrites)
 	w.await("the holder renews its lease (Y2)", c.renewals)
 	w.await("the cluster has the holder's lease, and no other (Y3)", w.checkLease)
-	w.await("users and passwords are those of the model (Y3, Y5)", func() error { return w.checkAccess(w.pick(w.members)) })
+	w.await("users and passwords are those of the model (Y3, Y5)", func() error { return w.checkAccess(at) })
 	w.replaceLease()
+	// The old lease has ended without a revision of its own, so only a later revision restores the new lease alone.
+	w.await("the client with a certificate writes (Y2)", c.writes)
 
 	defer w.pauseWriter()()
 	now := w.present()
 	w.await("the watcher has the stored keys (Y4)", func() error { return now.keys.CheckEqual(c.watched()) })
 	w.drill(w.backupSource())
 	if w.shape.archive {
-		now = w.awaitArchived(now)
+		now = w.awaitArchived(at, now)
 		w.drill(w.archiveSource("", now))
 		w.past.archived = append(w.past.archived, now)
 	}
@@ -74,9 +76,9 @@ func (w *walk) declared(f finding) bool {
 	return false
 }
 
-func (w *walk) checkStatus() error {
+func (w *walk) checkStatus(at *machine) error {
 	var r report
-	if err := w.query(w.pick(w.members), "holdfast status", &r); err != nil {
+	if err := w.query(at, "holdfast status", &r); err != nil {
 		return err
 	}
 	var have, want []string
@@ -176,7 +178,8 @@ func (w *walk) read(at *machine, user string, certificate tls.Certificate) strin
 
 // post returns the answer or the error. Unlike clientv3, it does not repeat a refused handshake until a timeout.
 func post(at *machine, config *tls.Config, path, body string) string {
-	client := http.Client{Timeout: callTimeout, Transport: &http.Transport{TLSClientConfig: config, DisableKeepAlives: true}}
+	transport := &http.Transport{TLSClientConfig: config, DisableKeepAlives: true}
+	client := http.Client{Timeout: callTimeout, Transport: transport}
 	response, err := client.Post("https://"+at.address+":2379"+path, "application/json", strings.NewReader(body))
 	if err != nil {
 		return err.Error()
@@ -190,19 +193,23 @@ func post(at *machine, config *tls.Config, path, body string) string {
 }
 
 // awaitArchived waits until the archive has a point, and adds its time and place.
-func (w *walk) awaitArchived(p point) point {
+func (w *walk) awaitArchived(at *machine, p point) point {
 	w.await("all members can use the archive, and it has the present (Y6)", func() error {
 		var archive struct {
 			Place, Line string
 			Revision    int64
 		}
 		// The command fails if a member cannot use the archive.
-		if err := w.query(w.pick(w.members), `healthy() { holdfast "$@" >../answer && cat ../answer || holdfast archive; }
-			healthy archive`, &archive); err != nil {
+		const command = "holdfast archive --write-out=json"
+		output, err := w.tryScript(at, command, command, hooks{})
+		if err != nil {
+			return err
+		}
+		if err := json.Unmarshal([]byte(output), &archive); err != nil {
 			return err
 		}
 		if archive.Place != w.past.archive || archive.Revision < p.revision {
-			return fmt.Errorf("%s is at revision %d, not %s at %d", archive.Place, archive.Revision, w.past.archive, p.revision)
+			return fmt.Errorf("it is %+v, not %s at revision %d", archive, w.past.archive, p.revision)
 		}
 		p.timeline = filepath.Join(archive.Place, archive.Line)
 		return nil
@@ -223,7 +230,10 @@ func (w *walk) drill(s source) {
 		holdfast serve --data-dir=/run/drill/data --secret-file=%s %s >/run/drill/log 2>&1 3>&- \
 			--listen-client-urls=https://127.0.0.1:3379 --listen-peer-urls=https://127.0.0.1:3380 &
 		echo $! >/run/drill/pid
-		until grep -qs 'ready to serve' /run/drill/log; do kill -0 $! || { cat /run/drill/log; false; }; sleep 0.2; done`,
+		until grep -qs 'ready to serve' /run/drill/log; do
+			kill -0 $! || { cat /run/drill/log; false; }
+			sleep 0.2
+		done`,
 		secretFile, w.keyFlags(false, false)), hooks{})
 	defer w.shell(on, "pid=$(</run/drill/pid); kill -9 $pid; tail --pid=$pid -s 0.05 -f /dev/null; rm -r /run/drill")
 

@@ -162,7 +162,8 @@ func keysOf(kvs []*mvccpb.KeyValue) ledger.Keys {
 
 // restartApplication gives the clients with a certificate their present files, and the members' endpoints.
 func (w *walk) restartApplication() {
-	w.connect(&w.clients.app, clientv3.Config{Endpoints: endpoints(w.members), TLS: w.tlsOf(w.certificate(application))})
+	w.connect(&w.clients.app, clientv3.Config{Endpoints: endpoints(w.members),
+		TLS: w.tlsOf(w.certificate(application))})
 }
 
 // restartWatcher makes the watcher forget its revision.
@@ -176,8 +177,8 @@ func (w *walk) restartWatcher() {
 // restartTenant gives the tenant its present credentials file, which is all that it knows.
 func (w *walk) restartTenant() {
 	file := w.credentials(shop)
-	w.connect(&w.clients.tenant, clientv3.Config{Endpoints: file.Endpoints(), Username: file.User, Password: file.Password,
-		TLS: &tls.Config{RootCAs: w.pool(file.CA)}})
+	w.connect(&w.clients.tenant, clientv3.Config{Endpoints: file.Endpoints(), Username: file.User,
+		Password: file.Password, TLS: &tls.Config{RootCAs: w.pool(file.CA)}})
 }
 
 func (w *walk) connect(client *atomic.Pointer[clientv3.Client], config clientv3.Config) {

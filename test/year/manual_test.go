@@ -48,7 +48,8 @@ func readPage(t *testing.T, page string) []manualtest.Block {
 func TestRemedies(t *testing.T) {
 	sections := map[string]bool{}
 	for _, b := range readManual(t) {
-		sections[strings.TrimPrefix(b.Page, "docs/")+"#"+strings.ReplaceAll(strings.ToLower(b.Section), " ", "-")] = true
+		anchor := strings.ReplaceAll(strings.ToLower(b.Section), " ", "-")
+		sections[strings.TrimPrefix(b.Page, "docs/")+"#"+anchor] = true
 	}
 	for _, r := range remedy.All {
 		if r.Block != "" && !sections[r.Block] {

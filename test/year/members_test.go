@@ -172,7 +172,7 @@ func (w *walk) restoreAtSecondSite() {
 	source := w.backupSource()
 	resume := w.pauseWriter()
 	if w.shape.archive && w.random.IntN(2) == 0 {
-		source = w.archiveSource("", w.awaitArchived(w.present()))
+		source = w.archiveSource("", w.awaitArchived(second[0], w.present()))
 	}
 	w.crash(lost...)
 	resume()

@@ -84,7 +84,7 @@ func (w *walk) archiveSource(flags string, p point) source {
 	return source{"holdfast", "restore " + w.past.archive + flags + w.keyFlags(p.plain, false), p, true}
 }
 
-// restoreFrom calls restore with the source's command. If that lists several timelines, the operator names the right one.
+// restoreFrom calls restore with the source's command. If that lists several timelines, the operator names one.
 func (w *walk) restoreFrom(s source, restore func(command string) (string, error)) {
 	output, err := restore(s.command)
 	if err != nil && s.timeline != "" && strings.Contains(output, s.timeline) {
@@ -115,7 +115,8 @@ func (w *walk) restoreSnapshot() {
 	if w.past.snapshot == nil {
 		w.saveSnapshot(on)
 	}
-	w.restoreOn(on, source{"root", "snapshot restore " + snapshotFile + w.keyFlags(false, false), *w.past.snapshot, false})
+	command := "snapshot restore " + snapshotFile + w.keyFlags(false, false)
+	w.restoreOn(on, source{"root", command, *w.past.snapshot, false})
 	w.past.snapshot = nil
 }
 

@@ -63,19 +63,21 @@ func walkThroughPairs(t *testing.T) {
 		t.Fatal(err)
 	}
 	end := time.Now().Add(time.Duration(*minutes) * time.Minute)
+	flags := []string{"-record=" + r.dir, "-without=" + *leftOut, fmt.Sprint("-until=", end.Unix())}
 	var group sync.WaitGroup
 	for i := range *clusters {
 		group.Go(func() {
 			t.Run(fmt.Sprint("cluster-", i), func(t *testing.T) {
 				for time.Now().Before(end) && len(r.missing()) > 0 {
-					startWalk(t, seed.Rand(t).Uint64(), "-record="+r.dir, "-without="+*leftOut, fmt.Sprint("-until=", end.Unix()))
+					startWalk(t, seed.Rand(t).Uint64(), flags...)
 				}
 			})
 		})
 	}
 	group.Wait()
 	missing := slices.Collect(maps.Keys(r.missing()))
-	t.Logf("%d of %d pairs have not passed yet, such as %v", len(missing), len(allPairs()), missing[:min(10, len(missing))])
+	t.Logf("%d of %d pairs have not passed yet, such as %v", len(missing), len(allPairs()),
+		missing[:min(10, len(missing))])
 }
 
 // startWalk runs this test again in namespaces of its own, whose processes all end with it.
@@ -88,9 +90,11 @@ func startWalk(t *testing.T, walkSeed uint64, flags ...string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// The shell is the first process, and collects those that have lost their parent.
+	// The shell is the first process, and collects those that have lost their parent. All inherit its timer slack, which
+	// a member with one processor does not set by itself. Without it, idle members take most of the CPU time.
+	const first = `echo 5000000 > /proc/self/timerslack_ns; "$@"; exit $?`
 	walk := exec.Command("unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc",
-		"bash", "-c", `"$@"; exit $?`, "bash", os.Args[0], "-test.run=^TestYear$", "-test.timeout=0", "-inside="+top)
+		"bash", "-c", first, "bash", os.Args[0], "-test.run=^TestYear$", "-test.timeout=0", "-inside="+top)
 	walk.Args = append(walk.Args, flags...)
 	walk.Env = append(os.Environ(), fmt.Sprint("HOLDFAST_SEED=", walkSeed), "HOLDFAST_BINARY="+servertest.Binary(t),
 		"GOMAXPROCS=1", "LAST_RELEASE="+lastRelease(t))

@@ -4,7 +4,7 @@
 // These comments in a page steer the tests. The rendered page does not show them.
 //
 //	<!-- only parsed -->                     the next block is checked, but not run
-//	<!-- procedure: NAME -->                 the next block is a procedure, which the walks of test/year find by its name
+//	<!-- procedure: NAME -->                 the next block is a procedure, which test/year finds by its name
 //	<!-- procedure: NAME, only in walks -->  the same, and the test of the page only checks it
 //	<!-- test: COMMAND; COMMAND -->          commands that run between the blocks, such as a Ctrl-C
 //	<!-- after: PAGE -->                     the blocks of that page run first
