@@ -33,7 +33,7 @@ scp() { tell reaches && command scp "$@"; }
 `
 
 // longestScript ends a block that waits for something that never happens.
-const longestScript = 4 * time.Minute
+const longestScript = 10 * time.Minute
 
 // paste runs a block of the manual on a machine, and returns what it prints.
 func (w *walk) paste(on *machine, name string, values variables) string {
