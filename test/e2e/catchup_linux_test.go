@@ -19,17 +19,43 @@ func TestCatchUpOnEqualDisksIntegration(t *testing.T) {
 	c, keys, stale := startWithStaleMember(t)
 	c.must(stale.Start())
 	c.verifyReturn(keys, stale)
+	c.checkSeparation(stale)
+}
+
+// TestRestoreOnHalfFullDiskIntegration checks the same for a restored store.
+func TestRestoreOnHalfFullDiskIntegration(t *testing.T) {
+	c := startOnVolumes(t, fullDiskCase{"ext4", 1}, false)
+	m, keys := c.Members[0], c.fillWithLargeValues()
+	backups, data := t.TempDir(), filepath.Join(c.volumes[0].Dir, "data")
+	if r := run(t, "backup", backups, "--endpoints="+m.ClientURL()); r.Code != 0 {
+		t.Fatal(r.Stderr)
+	}
+	m.Kill()
+	c.must(os.RemoveAll(data))
+	if r := run(t, "restore", backups, "--data-dir="+data, "--name="+m.Name, "--initial-cluster="+m.InitialCluster,
+		"--initial-advertise-peer-urls="+m.PeerURL()); r.Code != 0 {
+		t.Fatal(r.Stderr)
+	}
+	c.leave(0, 2*c.reserve)
+	c.must(m.Start())
+	c.checkSeparation(m)
+	keys.verify()
+}
+
+// checkSeparation waits until a member has moved the large values of its new store out of the tables.
+func (c *volumeCluster) checkSeparation(m *launch.Member) {
+	c.t.Helper()
 	c.until("the large values are in blob files again", func(ctx context.Context) error {
 		if _, err := c.client.Put(ctx, "small", ""); err != nil { // an idle member does not begin with that
 			return err
 		}
-		if bytes := blobBytes(stale); bytes < 2*c.reserve {
+		if bytes := blobBytes(m); bytes < 2*c.reserve {
 			return fmt.Errorf("those have %d bytes", bytes)
 		}
 		return nil
 	})
-	if strings.Contains(stale.Log(), "free disk space is below --min-free-bytes") {
-		t.Error("the member has taken its reserve")
+	if strings.Contains(m.Log(), "free disk space is below --min-free-bytes") {
+		c.t.Error("the member has taken its reserve")
 	}
 }
 
@@ -52,16 +78,7 @@ func TestCatchUpBesideReleaseIntegration(t *testing.T) {
 // startWithStaleMember fills three disks with large values. The last member is then stopped until it needs a snapshot.
 func startWithStaleMember(t *testing.T) (c *volumeCluster, keys *keyLedger, stale *launch.Member) {
 	c = startOnVolumes(t, fullDiskCase{"ext4", 3}, false, "--snapshot-catchup-entries=1")
-	stale, keys = c.Members[2], newKeyLedger(c)
-	keys.keyBytes, keys.valueBytes = 16, 100_000
-	for i := range c.Members {
-		c.leave(i, 5*c.reserve)
-	}
-	for blobBytes(stale) < c.reserve*5/2 {
-		if keys.write(2) {
-			t.Fatal("the disks are full")
-		}
-	}
+	stale, keys = c.Members[2], c.fillWithLargeValues()
 	c.takeAway(stale)
 	missed, _ := filepath.Glob(filepath.Join(stale.Dir, "log", "*.log"))
 	c.until("the others truncate their logs", func(ctx context.Context) error {
@@ -78,6 +95,21 @@ func startWithStaleMember(t *testing.T) (c *volumeCluster, keys *keyLedger, stal
 	})
 	c.leave(2, 2*c.reserve)
 	return c, keys, stale
+}
+
+// fillWithLargeValues writes until the stores take more room than they leave.
+func (c *volumeCluster) fillWithLargeValues() *keyLedger {
+	keys := newKeyLedger(c)
+	keys.keyBytes, keys.valueBytes = 16, 100_000
+	for i := range c.Members {
+		c.leave(i, 5*c.reserve)
+	}
+	for blobBytes(c.Members[len(c.Members)-1]) < c.reserve*5/2 {
+		if keys.write(2) {
+			c.t.Fatal("the disks are full")
+		}
+	}
+	return keys
 }
 
 // verifyReturn checks that a member gives up its store, and then has all keys.

@@ -119,7 +119,7 @@ type Config struct {
 	Writers *throttle.Writers // learns when callers wait for the log or the applier; nil means a new one
 
 	Stores         *transfer.Stores // where snapshots from other members become stores; nil refuses them
-	SnapshotTables uint64           // approximate size of a table of an arriving snapshot; 0 means 64 MiB
+	SnapshotTables uint64           // approximate size of a table of an arriving snapshot; 0 fits it to the disk
 	AwaitsSnapshot bool             // an earlier run has given up the store; see Keyless
 
 	BeforeApply func() // called by the applier before each run of entries; tests use it to delay them; may be nil

@@ -8,13 +8,18 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"holdfast/internal/config"
 	"holdfast/internal/lib/directory"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/storage/store"
 )
 
-// tableBytes is the default size of a table in a new store.
-const tableBytes = 64 << 20
+// TableBytes returns the size of a table in a new store in dir, which must exist. It is that of the largest tables
+// that a member writes on that disk. A merge rewrites whole tables, so a larger one would take the disk's reserve.
+func TableBytes(fs vfs.FS, dir string) uint64 {
+	usage, _ := directory.Usage(fs, dir) // an unknown size counts as a large disk
+	return config.DiskReserve(usage.TotalBytes) / 4
+}
 
 // incoming is the directory for the tables until they are moved into the store.
 const incoming = "incoming"
@@ -44,7 +49,7 @@ type BuilderOptions struct {
 	TryAnySize bool
 	// CheckVersion, if not nil, may refuse the snapshot's machine version before anything is written.
 	CheckVersion func(version uint32) error
-	// TableBytes is the size at which a table is finished; 0 means 64 MiB.
+	// TableBytes is the size at which a table is finished; 0 fits it to the disk.
 	TableBytes uint64
 	// Partial is the data of earlier transfers in the directory; nil if the directory is new.
 	Partial *Partial
@@ -73,7 +78,6 @@ type Builder struct {
 // NewBuilder returns a Builder for a store in dir with the identity id. The directory must contain
 // only what o.Partial has found.
 func NewBuilder(fs vfs.FS, dir string, id ident.Identity, want Expected, o BuilderOptions) *Builder {
-	o.TableBytes = cmp.Or(o.TableBytes, tableBytes)
 	b := &Builder{fs: fs, dir: dir, id: id, want: want, options: o, round: 1}
 	if o.Partial != nil {
 		b.round, b.reader.known = o.Partial.round, o.Partial.payload
@@ -152,6 +156,7 @@ func (b *Builder) head(h Header) error {
 			return fmt.Errorf("make room for a snapshot: %w", err)
 		}
 	}
+	b.options.TableBytes = cmp.Or(b.options.TableBytes, TableBytes(b.fs, b.dir))
 	return nil
 }
 

@@ -53,7 +53,5 @@ func (s *Sizes) fit(reserve uint64) {
 	s.SpillBytes = cmp.Or(s.SpillBytes, int(reserve/16)) // a spilled batch is flushed like a memtable
 	s.FlushLogBytes = cmp.Or(s.FlushLogBytes, int64(reserve/4))
 	s.LevelBytes = cmp.Or(s.LevelBytes, int64(reserve/4))
-	// A merge or the separation of large values rewrites a whole table, so a larger one would take the reserve.
-	s.SnapshotTables = cmp.Or(s.SnapshotTables, reserve/4)
 	s.KeepLogBytes = cmp.Or(s.KeepLogBytes, int64(reserve))
 }

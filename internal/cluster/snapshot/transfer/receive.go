@@ -34,7 +34,7 @@ var (
 type ReceiverConfig struct {
 	Member
 	Stores     *SideStores
-	TableBytes uint64             // approximate size of a table of the new store; 0 means 64 MiB
+	TableBytes uint64             // approximate size of a table of the new store; 0 fits it to the disk
 	Reserve    uint64             // --min-free-bytes
 	Bytes      prometheus.Counter // counts the chunks that arrive
 

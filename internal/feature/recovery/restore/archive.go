@@ -10,15 +10,13 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"holdfast/internal/cluster/snapshot"
 	"holdfast/internal/feature/recovery/archive"
 	"holdfast/internal/lib/directory"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/mvcc"
 	"holdfast/internal/storage/store"
 )
-
-// tableBytes is the size at which a table of the new store is complete.
-const tableBytes = 64 << 20
 
 // Archive creates a data directory from the state that plan selects in a continuous archive. progress, if not nil, is
 // called from time to time with the number of records written so far.
@@ -51,6 +49,8 @@ func Archive(ctx context.Context, o Options, plan archive.Plan, progress func(re
 
 // tableBuilder writes the records of a state into tables.
 type tableBuilder struct {
+	tableBytes uint64 // the size at which the current table is complete
+
 	ctx      context.Context
 	fs       vfs.FS
 	dir      string
@@ -95,14 +95,14 @@ func (t *tableBuilder) fill(plan archive.Plan) error {
 	return err
 }
 
-// add appends a record to the current table, and ends the table at tableBytes.
+// add appends a record to the current table, and ends the table when it is complete.
 func (t *tableBuilder) add(key, value []byte) (err error) {
 	if t.table == nil {
 		path := t.fs.PathJoin(t.dir, fmt.Sprintf("%06d.table", len(t.paths)))
 		if t.table, err = store.CreateTable(t.fs, path); err != nil {
 			return err
 		}
-		t.paths = append(t.paths, path)
+		t.paths, t.tableBytes = append(t.paths, path), snapshot.TableBytes(t.fs, t.dir)
 	}
 	if err := store.ValidateKey(key); err != nil {
 		return fmt.Errorf("%w: %w", archive.ErrDamaged, err)
@@ -118,7 +118,7 @@ func (t *tableBuilder) add(key, value []byte) (err error) {
 			return err
 		}
 	}
-	if t.table.Size() < tableBytes {
+	if t.table.Size() < t.tableBytes {
 		return nil
 	}
 	err, t.table = t.table.Close(), nil
