@@ -12,20 +12,6 @@ import (
 	"holdfast/internal/lib/shell"
 )
 
-// essentials are the settings at the beginning of the page, with their purposes.
-var essentials = []struct{ name, use string }{
-	{"peers", "the addresses of all members; each member takes its name and its URLs from this list"},
-	{"secret-file", "the cluster's secret, from which the members issue their TLS certificates"},
-	{"data-dir", "where the data is"},
-	{"auto-compaction-retention", "how much history is kept; without it, history is never compacted"},
-	{"initial-cluster-state", "set it to `existing` after the first start, so that empty members form no new cluster"},
-	{"listen-metrics-urls", "where this member serves metrics and health checks"},
-	{"archive", "the directory or bucket that receives every change, for restores to a time"},
-	{"encryption-key", "the master key for encryption at rest; give it at the first start"},
-	{"listen-client-urls", "where this member listens for clients; `--peers` changes the default"},
-	{"advertise-client-urls", "the address that clients on other machines use; `--peers` changes the default"},
-}
-
 // topics describes each section for the table of contents.
 var topics = map[Section]string{
 	Member:     "name, data directory, addresses to listen on, heartbeats, sizes of requests, quota",
@@ -50,7 +36,7 @@ go test ./internal/config -run TestDocumentIsCurrent -rewrite
 
 # Configuration
 
-## The ten settings that matter
+## The settings that most people need
 
 [Install a cluster](operations/install.md) shows the usual values. You can also form a cluster
 [with etcd's flags](operations/cluster.md#with-etcds-flags).
@@ -90,8 +76,8 @@ A line break at the end of a value is ignored with a warning, because files that
 Windows leave a carriage return there. Other control characters are refused.
 
 Durations may have days and weeks, as in ` + "`90d` or `1w12h`" + `. Sizes may have a decimal unit, as in
-` + "`8GB` or `8G`, or a binary one, as in `8GiB` or `8Gi`" + `. The flags of commands accept the same. What
-etcd takes as a number of seconds, such as a TTL, has no unit.
+` + "`8GB` or `8G`, or a binary one, as in `8GiB` or `8Gi`" + `. The flags of commands accept the same. A TTL
+is a number of seconds, as in etcd, or a duration.
 
 ### The configuration file
 

@@ -43,7 +43,7 @@ func TestHelp(t *testing.T) {
 		}
 		text := b.String()
 		for _, s := range Flags() {
-			if !strings.Contains(text, "\n  --"+s.Name) {
+			if !strings.Contains(text, "\n  --"+s.Name+" '") && !strings.Contains(text, "\n  --"+s.Name+"\n") {
 				t.Errorf("%s: the help does not show --%s", program, s.Name)
 			}
 		}
@@ -53,6 +53,27 @@ func TestHelp(t *testing.T) {
 		for line := range strings.SplitSeq(text, "\n") {
 			if len(line) > 100 {
 				t.Errorf("%s: a line of %d bytes: %s", program, len(line), line)
+			}
+		}
+	}
+}
+
+// The help begins with examples that parse, and with settings that exist.
+func TestHelpBeginsWithEssentials(t *testing.T) {
+	var b strings.Builder
+	if err := Help(&b, "holdfast"); err != nil {
+		t.Fatal(err)
+	}
+	firstScreen := strings.Join(strings.Split(b.String(), "\n")[:32], "\n")
+	for _, s := range essentials {
+		if _, exists := lookup(s.name); !exists || !strings.Contains(firstScreen, "\n  --"+s.name+" ") {
+			t.Errorf("--%s exists: %v; the help begins with:\n%s", s.name, exists, firstScreen)
+		}
+	}
+	for line := range strings.Lines(examples) {
+		if flags, ok := strings.CutPrefix(line, "  holdfast serve"); ok {
+			if _, _, err := Parse("holdfast", strings.Fields(flags), nil, os.ReadFile); err != nil {
+				t.Errorf("%s: %v", line, err)
 			}
 		}
 	}
