@@ -1,0 +1,60 @@
+package node_test
+
+import (
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+	"go.etcd.io/raft/v3/raftpb"
+
+	"holdfast/internal/cluster/node/nodetest"
+	"holdfast/internal/cluster/transport"
+	"holdfast/internal/testkit/virtualtime"
+)
+
+// A write that shares its entry with no other costs three members at most seven messages and three syncs, as
+// docs/performance.md says. Messages that are sent by time, and not for a write, do not count.
+func TestCostOfOneWrite(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		var messages, syncs atomic.Int64
+		countSyncs := errorfs.InjectorFunc(func(op errorfs.Op) error {
+			if op.Kind == errorfs.OpFileSync || op.Kind == errorfs.OpFileSyncData || op.Kind == errorfs.OpFileSyncTo {
+				syncs.Add(1)
+			}
+			return nil
+		})
+		net, all := nodetest.StartClusterOn(t, 3, nodetest.DefaultTicks,
+			func(m *nodetest.Member) vfs.FS { return errorfs.Wrap(m.Disk, countSyncs) })
+		leader := nodetest.Leader(t, all)
+		net.Mu.Lock()
+		net.Mu.Lose = func(m transport.Message) bool {
+			isHeartbeat := m.Raft.GetType() == raftpb.MsgHeartbeat || m.Raft.GetType() == raftpb.MsgHeartbeatResp
+			if !isHeartbeat && m.Kind != transport.KindHealth && m.Kind != transport.KindDigest {
+				messages.Add(1)
+			}
+			return false
+		}
+		net.Mu.Unlock()
+		for _, m := range all {
+			nodetest.Write(t, m, "first", "x")
+			time.Sleep(time.Second)
+			messages.Store(0)
+			syncs.Store(0)
+			const writes = 50
+			for i := range writes {
+				nodetest.Write(t, m, fmt.Sprint("key", i), strings.Repeat("v", 100))
+				time.Sleep(20 * time.Millisecond)
+			}
+			sent, synced := messages.Load(), syncs.Load()
+			t.Logf("%d writes, at the leader: %v; %d messages, %d syncs", writes, m == leader, sent, synced)
+			// The lower bounds are those of a majority, and show that the test counts.
+			if sent > 7*writes || synced > 3*writes || sent < 2*writes || synced < 2*writes {
+				t.Error("that is not 2 to 7 messages and 2 or 3 syncs for each write")
+			}
+		}
+	})
+}
