@@ -12,7 +12,6 @@
 package main
 
 import (
-	"fmt"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -65,12 +64,8 @@ func run(args []string) int {
 	root := rootCommand()
 	root.SetArgs(rest)
 	err := root.Execute()
-	if err != nil && strings.HasPrefix(err.Error(), "unknown command") {
-		message, _, _ := strings.Cut(err.Error(), "\n") // the following lines are cobra's suggestions
-		if near := cmdline.Suggestions(root, rest[0], connect.WithoutLeadingFlags(rest[1:])...); len(near) > 0 {
-			message += ", did you mean " + strings.Join(near, " or ") + "?"
-		}
-		fmt.Fprintf(os.Stderr, "holdfast: %s (\"holdfast --help\" lists the commands)\n", message)
+	if err != nil {
+		printHints(os.Stderr, root, rest, err)
 	}
 	return cmdline.ExitCode(err)
 }

@@ -18,7 +18,7 @@ func TestSuggestions(t *testing.T) {
 		"kv put": "put", "kv delete": "del", "kv import": "load", "kv": "",
 		"user rm": "delete", "member delete": "remove", "lease rm": "revoke", "lease create": "grant",
 		"role create": "add", "role ls": "list", "role grant": "grant-permission",
-		"gte": "get", "stauts": "status", "compact": "compaction", "undelte": "undelete",
+		"gte": "get", "stauts": "status", "compac": "compaction", "undelte": "undelete",
 		"ex": "export", "re": "recover or restore", "cd": "", "zebra": "", "stop": "", "restart": "", "unlock": "",
 	} {
 		parent, words, _ := root.Find(strings.Fields(line))

@@ -14,6 +14,7 @@ import (
 	"os"
 	"os/signal"
 	"path"
+	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -36,9 +37,10 @@ import (
 func consoleCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "console",
-		Short: "Print a link that opens the console in a browser without a certificate",
-		Long: "Prints a link that works once, for a browser on this machine. Until Ctrl-C, the command passes that browser's requests to\n" +
-			"the first endpoint that has a console, with the certificate of --secret-file or --cert.\n\n" +
+		Short: "Print a link that opens the console in a browser",
+		Long: "Without TLS, prints the address of the first endpoint that has a console.\n\n" +
+			"With TLS, prints a link that works once, for a browser on this machine. Until Ctrl-C, the command passes\n" +
+			"that browser's requests to the console, with the certificate of --secret-file or --cert.\n\n" +
 			"For a browser on another machine, forward the port:\n\n" +
 			"  ssh -t -L 2378:127.0.0.1:2378 HOST holdfast console --port=2378 --secret-file=/etc/holdfast/secret",
 	}
@@ -49,7 +51,12 @@ func consoleCommand() *cobra.Command {
 			return cmdline.BadArguments("--write-out is %q, but console supports simple and json", f.Globals.WriteOut)
 		}
 		spec, timeout := to.Spec, to.Timeout
-		if len(args) > 0 || spec.Auth != nil || spec.Secure.Cacert+spec.Secure.Cert == "" {
+		hasFiles := spec.Secure.Cacert+spec.Secure.Cert != ""
+		isTLS := func(endpoint string) bool { return strings.HasPrefix(endpoint, "https://") }
+		if len(args) == 0 && !hasFiles && !slices.ContainsFunc(spec.Endpoints, isTLS) {
+			return printPlainConsole(cmd, spec, timeout)
+		}
+		if len(args) > 0 || spec.Auth != nil || !hasFiles {
 			return cmdline.BadArguments("console needs --secret-file, or --cacert, --cert and --key; " +
 				"it takes no arguments or --user")
 		}
@@ -59,11 +66,8 @@ func consoleCommand() *cobra.Command {
 			return tlsconf.Dial(ctx, spec.Secure, address, timeout)
 		}}
 		defer transport.CloseIdleConnections()
-		member, err := findConsole(ctx, transport, spec, timeout)
+		member, err := findConsole(ctx, transport, "https", spec, timeout)
 		if err != nil {
-			if found, lasting := doctor.Connection(ctx, doctor.Options{Spec: spec, Timeout: timeout}); lasting {
-				return errors.New(found.Sentence + "\n" + found.Advice)
-			}
 			return err
 		}
 		listeners, err := listenAtLoopback(int(*port))
@@ -94,14 +98,29 @@ func consoleCommand() *cobra.Command {
 	return c
 }
 
+// printPlainConsole prints the address of a console without TLS. A browser reaches that without a proxy.
+func printPlainConsole(cmd *cobra.Command, spec clientv3.ConfigSpec, timeout time.Duration) error {
+	if cmd.Flags().Changed("port") {
+		return cmdline.BadArguments("--port is for a console with TLS, which needs --secret-file, or --cacert, " +
+			"--cert and --key")
+	}
+	member, err := findConsole(cmd.Context(), &http.Transport{DisableKeepAlives: true}, "http", spec, timeout)
+	if err != nil {
+		return err
+	}
+	link := "http://" + member + "/"
+	return output.Result(cmd, output.Object{"member": member, "url": link}, "The console is at %s\n", link)
+}
+
 // findConsole returns the address of the first endpoint whose console admits this client.
-func findConsole(ctx context.Context, transport http.RoundTripper, spec clientv3.ConfigSpec, timeout time.Duration) (string, error) {
+func findConsole(ctx context.Context, transport http.RoundTripper, scheme string, spec clientv3.ConfigSpec,
+	timeout time.Duration) (string, error) {
 	failed := errors.New("no endpoint has a console for this client; with --listen-console-urls, give that URL as --endpoints")
 	for _, endpoint := range spec.Endpoints {
-		address := strings.TrimSuffix(strings.TrimPrefix(endpoint, "https://"), "/")
-		request, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+address+"/console/session", nil)
+		address := strings.TrimSuffix(strings.TrimPrefix(endpoint, scheme+"://"), "/")
+		request, err := http.NewRequestWithContext(ctx, http.MethodGet, scheme+"://"+address+"/console/session", nil)
 		if err != nil || strings.Contains(address, "/") {
-			return "", cmdline.BadArguments("the endpoint %q must be host:port or an https URL", endpoint)
+			return "", cmdline.BadArguments("the endpoint %q must be host:port or an %s URL", endpoint, scheme)
 		}
 		answer, err := (&http.Client{Transport: transport, Timeout: timeout}).Do(request)
 		if err == nil {
@@ -113,6 +132,9 @@ func findConsole(ctx context.Context, transport http.RoundTripper, spec clientv3
 			err = fmt.Errorf("%s answers %s: %q", endpoint, answer.Status, text)
 		}
 		failed = errors.Join(failed, err)
+	}
+	if found, lasting := doctor.Connection(ctx, doctor.Options{Spec: spec, Timeout: timeout}); lasting {
+		return "", errors.New(found.Sentence + "\n" + found.Advice)
 	}
 	return "", failed
 }

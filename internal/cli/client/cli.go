@@ -21,8 +21,10 @@
 package client
 
 import (
+	"fmt"
 	"io"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 
@@ -40,6 +42,7 @@ import (
 	"holdfast/internal/cli/cmdline"
 	"holdfast/internal/cli/connect"
 	"holdfast/internal/cli/output"
+	"holdfast/internal/lib/shell"
 )
 
 // allowPrefixes permits unique prefixes of commands, as in etcdctl: "endp" for endpoint. cobra has one such
@@ -56,6 +59,9 @@ func AddTo(root *cobra.Command, v connect.Version, archives ...connect.OpenArchi
 	for _, c := range commands {
 		if cmdline.NeedsCluster(c) {
 			f.Globals.AddTo(c, c.PersistentFlags())
+		}
+		if c.Name() == "compaction" {
+			c.Aliases = []string{"compact"} // cron scripts use this abbreviation, which etcdctl accepts
 		}
 		if c.Name() == "version" {
 			// Not in the program etcdctl: there the general flag has no effect on this command, as in the original.
@@ -91,7 +97,29 @@ func Main(v connect.Version, args []string, stdin io.Reader, stdout, stderr io.W
 	root.SetOut(stdout)
 	root.SetErr(stderr)
 	cmdline.RejectUnknownCommands(root)
-	return cmdline.ExitCode(root.Execute())
+	err := root.Execute()
+	if line := movedSnapshotCommand(args); err != nil && line != "" {
+		fmt.Fprintln(stderr, "etcd 3.6 has moved that command out of etcdctl. Holdfast's is:\n  "+line)
+	}
+	return cmdline.ExitCode(err)
+}
+
+// movedSnapshotCommand returns the command of holdfast for "etcdctl snapshot restore" or "status", which most runbooks
+// still have. For other arguments it returns "". The command reads a file, so it gets no flags for a connection.
+func movedSnapshotCommand(args []string) string {
+	flags, words := connect.SplitClientFlags(args)
+	i := slices.Index(words, "snapshot")
+	// Only flags and their values may come first, as in "--data-dir DIR snapshot restore".
+	if i < 0 || i+1 == len(words) || i > 0 && !strings.HasPrefix(words[0], "-") {
+		return ""
+	}
+	if words[i+1] != "restore" && words[i+1] != "status" {
+		return ""
+	}
+	format := slices.DeleteFunc(flags, func(flag string) bool {
+		return words[i+1] != "status" || !strings.HasPrefix(flag, "--write-out=")
+	})
+	return shell.Command(slices.Concat([]string{"holdfast"}, words[i:], words[:i], format)...)
 }
 
 // etcdctlCommands returns the commands that etcdctl has, too.

@@ -60,3 +60,20 @@ func TestAccessHint(t *testing.T) {
 		t.Errorf("a script gets %+v", o)
 	}
 }
+
+// A terminal gets plain words for a bad number. A pipe keeps etcdctl's text.
+func TestNoFunctionNamesAtTerminal(t *testing.T) {
+	for line, want := range map[string]string{
+		"lease revoke xyz":                   `"xyz" is not a valid number`,
+		`put a b --lease=x"y`:                `"x\"y" is not a valid number`,
+		"lease timetolive fffffffffffffffff": "is out of range",
+	} {
+		s := atTerminal(t, 200, "", strings.Fields(line)...)
+		if s.code == 0 || !strings.Contains(s.text, want) || strings.Contains(s.text, "strconv") {
+			t.Errorf("%s shows %+v", line, s)
+		}
+		if o := holdfast("", strings.Fields(line)...); o.code != s.code || !strings.Contains(o.stderr, "strconv.Parse") {
+			t.Errorf("%s gives a script %+v", line, o)
+		}
+	}
+}

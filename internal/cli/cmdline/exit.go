@@ -82,7 +82,11 @@ func printError(cmd *cobra.Command, err error) {
 		return
 	}
 	screen := terminal.ScreenOf(cmd, stderr)
-	fmt.Fprintln(stderr, screen.Paint(terminal.Red, "Error:"), screen.Lines(err.Error()))
+	text := err.Error()
+	if screen.Terminal {
+		text = withoutFunctionNames(text)
+	}
+	fmt.Fprintln(stderr, screen.Paint(terminal.Red, "Error:"), screen.Lines(text))
 	if ok && f.Hint != "" {
 		fmt.Fprintln(stderr, screen.Lines(f.Hint))
 	}

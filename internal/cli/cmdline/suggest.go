@@ -9,31 +9,29 @@ import (
 	"holdfast/internal/lib/suggest"
 )
 
-// synonyms has the words of Consul, Redis, kubectl, etcd v2 and the shell for our commands. A row applies below every
-// command that has such a subcommand. The first row that applies counts.
-var synonyms = []struct{ command, words string }{
-	{"put", "set setex mset write create add insert update touch mk"},
-	{"get", "read cat show describe fetch mget exists"},
-	{"del", "delete remove rm rmdir unlink unset erase"},
-	{"ls", "list keys scan dir tree"},
+// Synonyms has the words of Consul, Redis, kubectl, etcd v2 and the shell for our commands. A word belongs here only if
+// our command does its job with the same arguments. A row applies below every command that has such a subcommand. The
+// first row that applies counts.
+var Synonyms = []struct{ Command, Words string }{
+	{"put", "set write create add insert update mk"},
+	{"get", "read cat show describe fetch exists"},
+	{"del", "delete remove rm unlink unset erase"},
+	{"ls", "list keys dir tree"},
 	{"find", "search grep locate"},
 	{"du", "df dbsize size"},
-	{"watch", "subscribe psubscribe monitor tail"},
-	{"txn", "multi transaction cas setnx"},
+	{"watch", "subscribe tail"},
+	{"txn", "multi transaction"},
 	{"load", "apply"},
 	{"export", "dump"},
-	{"backup", "save bgsave"},
+	{"backup", "save"},
 	{"serve", "server agent start run"},
 	{"status", "info health ping cluster-info cluster-health"},
 	{"events", "log logs"},
 	{"context", "config"},
-	{"can", "can-i"},
 	{"undelete", "undo"},
-	{"role", "acl"},
-	{"lease", "expire ttl session"},
+	{"lease", "session"},
 	{"member list", "members nodes"},
-	{"member add", "join"},
-	{"member remove", "leave force-leave"},
+	{"member remove", "force-leave"},
 
 	{"list", "ls"},
 	{"add", "create new"},
@@ -42,13 +40,14 @@ var synonyms = []struct{ command, words string }{
 	{"remove", "del delete rm"},
 	{"revoke", "del delete remove rm destroy"},
 	{"keep-alive", "renew refresh"},
-	{"timetolive", "ttl info get"},
+	{"timetolive", "info get"},
 	{"passwd", "password"},
 	{"use", "use-context switch"},
 }
 
 // noCommands are words for which there is no command, although an unrelated command is spelled like them.
-var noCommands = []string{"stop", "restart", "unlock"}
+var noCommands = []string{"stop", "restart", "unlock", "mget", "scan", "leave", "expire", "cas", "hget", "exit",
+	"move", "select", "upload", "reload", "patch"}
 
 // DidYouMean names the subcommands of c that word may stand for, as the end of a sentence.
 func DidYouMean(c *cobra.Command, word string) string {
@@ -80,10 +79,10 @@ func Suggestions(c *cobra.Command, word string, following ...string) []string {
 	if slices.Contains(noCommands, word) {
 		return nil
 	}
-	for _, row := range synonyms {
-		name, _, _ := strings.Cut(row.command, " ")
-		if slices.Contains(names, name) && slices.Contains(strings.Fields(row.words), word) {
-			return []string{row.command}
+	for _, row := range Synonyms {
+		name, _, _ := strings.Cut(row.Command, " ")
+		if slices.Contains(names, name) && slices.Contains(strings.Fields(row.Words), word) {
+			return []string{row.Command}
 		}
 	}
 	return spelledLike(word, names)
@@ -103,17 +102,10 @@ func spelledLike(word string, names []string) (nearest []string) {
 	return nearest
 }
 
-// typos counts the mistakes that turn name into word. An abbreviation has none, and swapped letters count as one.
+// typos counts the mistakes that turn name into word. An abbreviation has none.
 func typos(word, name string) int {
 	if word != "" && strings.HasPrefix(name, word) {
 		return 0
 	}
-	for i := 1; i < len(name); i++ {
-		swapped := []byte(name)
-		swapped[i-1], swapped[i] = name[i], name[i-1]
-		if word == string(swapped) {
-			return 1
-		}
-	}
-	return suggest.Distance(word, name)
+	return suggest.Typos(word, name)
 }

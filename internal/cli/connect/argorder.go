@@ -34,6 +34,39 @@ func WithoutLeadingFlags(args []string) []string {
 	return args[min(n, len(args)):]
 }
 
+// SplitClientFlags separates the client's flags from the other arguments, for a command that is printed. It returns
+// the flags as --name=value, without any password. The printed command asks for that.
+func SplitClientFlags(args []string) (given, others []string) {
+	flags := ClientFlags()
+	for i := 0; i < len(args); i++ {
+		if args[i] == "--" {
+			return given, append(others, args[i:]...)
+		}
+		f, hasValue := lookupFlag(flags, args[i])
+		if f == nil || !strings.HasPrefix(args[i], "-") {
+			others = append(others, args[i])
+			continue
+		}
+		value := f.NoOptDefVal
+		switch {
+		case hasValue && strings.HasPrefix(args[i], "--"):
+			_, value, _ = strings.Cut(args[i], "=")
+		case hasValue:
+			value = strings.TrimPrefix(args[i][len("-w"):], "=")
+		case value == "" && i+1 < len(args):
+			i++
+			value = args[i]
+		}
+		if f.Name == "user" {
+			value, _, _ = strings.Cut(value, ":")
+		}
+		if f.Name != "password" && f.Name != "auth-jwt-token" {
+			given = append(given, "--"+f.Name+"="+value)
+		}
+	}
+	return given, others
+}
+
 // lookupFlag returns the flag that an argument such as --name=value or -w
 // names, or nil. hasValue reports whether the argument includes the value.
 func lookupFlag(flags *pflag.FlagSet, arg string) (f *pflag.Flag, hasValue bool) {

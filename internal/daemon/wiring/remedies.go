@@ -10,6 +10,7 @@ import (
 	"holdfast/internal/cluster/transport"
 	"holdfast/internal/config"
 	"holdfast/internal/feature/diagnose/remedy"
+	"holdfast/internal/feature/recovery/restore"
 	"holdfast/internal/feature/recovery/takeover"
 	"holdfast/internal/lib/shell"
 	"holdfast/internal/state/member"
@@ -39,6 +40,8 @@ var waysOut = []struct {
 	{takeover.ErrDamaged, []*remedy.Remedy{remedy.Restore}},
 	{takeover.ErrQuarantined, []*remedy.Remedy{remedy.Restore}},
 	{takeover.ErrKeyless, []*remedy.Remedy{remedy.Restore}},
+	{datadir.ErrEtcd, []*remedy.Remedy{remedy.RestoreSnapshot}},
+	{restore.ErrNotAlone, []*remedy.Remedy{remedy.RestoreSnapshot}},
 	{errRecoveryStuck, []*remedy.Remedy{remedy.StartEmpty}},
 	{errRecoveryBegun, []*remedy.Remedy{remedy.StartEmpty}},
 }

@@ -5,7 +5,7 @@ var All = []*Remedy{StartServer, Undelete, DiscardHistory, LimitHistory, Disarm,
 	AdmitPasswords, SwitchSecret, StartWithNewSecret, ResetPassword, AddTenantAgain, LiftLimit,
 	Restore, RecordAddress, TakeDirectory, FinishUpgrade,
 	Recover, ForceNewCluster, UndoRecovery, Renumber, DropOneCluster, FinishRestore, Overrule, StartEmpty, AddMember,
-	RestoreArchive, KeepDiverged, StopOldSite, TakeOver, GiveVotes}
+	RestoreArchive, KeepDiverged, StopOldSite, TakeOver, GiveVotes, RestoreSnapshot}
 
 var (
 	dataIsLost = need{clause: "the member's data is lost or damaged"}

@@ -1,0 +1,18 @@
+package cmdline
+
+import "regexp"
+
+// parseError matches an error of package strconv. Its groups are the quoted input and the reason.
+var parseError = regexp.MustCompile(`strconv\.\w+: parsing ("(?:[^"\\]|\\.)*"): (invalid syntax|value out of range)`)
+
+// withoutFunctionNames puts the errors of package strconv in a message into plain words. etcdctl's texts have such
+// errors, and pipes keep them.
+func withoutFunctionNames(message string) string {
+	return parseError.ReplaceAllStringFunc(message, func(text string) string {
+		parts := parseError.FindStringSubmatch(text)
+		if parts[2] == "invalid syntax" {
+			return parts[1] + " is not a valid number"
+		}
+		return parts[1] + " is out of range"
+	})
+}
