@@ -63,6 +63,7 @@ func TestSynonymsIntegration(t *testing.T) {
 	// A use has % for the word. prepare runs first, and output is a pattern.
 	type use struct{ prepare, line, output string }
 	const grant = "id=$(holdfast lease grant 60 | cut -d' ' -f2)"
+	const saveContext = "holdfast context save a --endpoints=$HOLDFASTCTL_ENDPOINTS"
 	uses := map[string]use{
 		"put":           {"", "% /k v", "OK"},
 		"get":           {"holdfast put /k v", "% /k", "/k\nv"},
@@ -78,7 +79,7 @@ func TestSynonymsIntegration(t *testing.T) {
 		"serve":         {"", "% --version", "Version"},
 		"status":        {"", "% || true", "only voting member is up"},
 		"events":        {"", "%", "started"},
-		"context":       {"holdfast context save b --endpoints=$HOLDFASTCTL_ENDPOINTS", "% list", "127.0.0.1"},
+		"context":       {saveContext, "% list", "127.0.0.1"},
 		"undelete":      {"holdfast del /k", "% /k --yes && holdfast get /k", "/k\nv"},
 		"lease":         {"", "% list", "found"},
 		"member list":   {"", "%", "started"},
@@ -92,7 +93,7 @@ func TestSynonymsIntegration(t *testing.T) {
 		"keep-alive":    {grant, "lease % $id --once", "keepalived"},
 		"timetolive":    {grant, "lease % $id", "remaining"},
 		"passwd":        {"holdfast user add u:old", "user % u --interactive=false", "updated"},
-		"use":           {"holdfast context save a --endpoints=$HOLDFASTCTL_ENDPOINTS", "context % a", "current context"},
+		"use":           {saveContext, "context % a", "current context"},
 	}
 	inShapes(t, func(c *advisedCluster) {
 		c.login = append(c.login, "HOME="+c.t.TempDir(), "UNUSED_PEER=http://"+servertest.FreeAddress(c.t))

@@ -59,6 +59,7 @@ func TestRemedyRestoreSnapshotIntegration(t *testing.T) {
 			m.Flags = flags
 			c.take(refusal, "not the only one")
 			c.stepsOf(remedy.RestoreSnapshot, refusal)
+			c.take(c.script("! holdfast doctor -w json --data-dir="+shell.Quote(m.Dir)), "has just restored")
 			c.moveAway(m)
 			c.types(command + " " + restoreArguments(m))
 		}

@@ -39,8 +39,8 @@ func consoleCommand() *cobra.Command {
 		Use:   "console",
 		Short: "Print a link that opens the console in a browser",
 		Long: "Without TLS, prints the address of the first endpoint that has a console.\n\n" +
-			"With TLS, prints a link that works once, for a browser on this machine. Until Ctrl-C, the command passes\n" +
-			"that browser's requests to the console, with the certificate of --secret-file or --cert.\n\n" +
+			"With TLS, prints a link that works once, for a browser on this machine. Until Ctrl-C, the command\n" +
+			"passes that browser's requests to the console, with the certificate of --secret-file or --cert.\n\n" +
 			"For a browser on another machine, forward the port:\n\n" +
 			"  ssh -t -L 2378:127.0.0.1:2378 HOST holdfast console --port=2378 --secret-file=/etc/holdfast/secret",
 	}

@@ -17,7 +17,7 @@ var quotedCommand = regexp.MustCompile(`"holdfast [^"]+"`)
 
 // offlineCommands lists the commands of holdfast that do not talk to a cluster.
 var offlineCommands = []string{"import", "inspect", "doctor", "restore", "recover", "key new", "archive verify",
-	"snapshot export", "serve"}
+	"snapshot export", "snapshot restore", "serve"}
 
 // readingCommands lists the commands in advice that change nothing.
 var readingCommands = []string{"status", "doctor", "events", "du", "top", "archive", "follow status", "secret status"}

@@ -275,7 +275,8 @@ var directoryConditions = []condition{
 	{"etcd-directory", Error, "{path} is the data directory of an etcd member, which Holdfast does not open.",
 		"If etcd is stopped and its cluster has no members that run, import the data: \"holdfast import {path} " +
 			"--data-dir={path}.holdfast\". Nothing is changed in etcd's directory. " +
-			"A running cluster moves with --follow, because the two cannot be mixed.", nil},
+			"A running cluster moves with --follow, because the two cannot be mixed." +
+			"\n{remedy:restore-snapshot}", nil},
 	{"directory-in-use", Warning,
 		"The data directory {path} is in use by another process, so its files were not checked.",
 		"Ask the running member instead, with --endpoints, or stop it first.", nil},
