@@ -211,7 +211,8 @@ func (w *walk) awaitArchived(at *machine, p point) point {
 		if archive.Place != w.past.archive || archive.Revision < p.revision {
 			return fmt.Errorf("it is %+v, not %s at revision %d", archive, w.past.archive, p.revision)
 		}
-		p.timeline = filepath.Join(archive.Place, archive.Line)
+		// The timeline may have begun after the point. Only the tenant has written since, so the model is the same.
+		p.timeline, p.revision = filepath.Join(archive.Place, archive.Line), archive.Revision
 		return nil
 	})
 	p.time, p.plain = time.Now(), !w.shape.encrypted
