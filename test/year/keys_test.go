@@ -80,7 +80,6 @@ func (w *walk) retireKey() {
 			return err
 		})
 	}
-	w.bringBack()
 	w.awaitKeys("archive-old-key")
 }
 

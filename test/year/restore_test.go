@@ -84,11 +84,18 @@ func (w *walk) archiveSource(flags string, p point) source {
 	return source{"holdfast", "restore " + w.past.archive + flags + w.keyFlags(p.plain, false), p, true}
 }
 
-// restoreFrom calls restore with the source's command. If that lists several timelines, the operator names one.
+// lastBackup is one of the choices after a recovered cluster was restored to a state from before its recovery.
+var lastBackup = regexp.MustCompile(`(--to-revision=\d+) for the last backup`)
+
+// restoreFrom calls restore with the source's command. If that lists several histories, the operator names one.
 func (w *walk) restoreFrom(s source, restore func(command string) (string, error)) {
 	output, err := restore(s.command)
-	if err != nil && s.timeline != "" && strings.Contains(output, s.timeline) {
+	switch choice := lastBackup.FindStringSubmatch(output); {
+	case err == nil:
+	case s.timeline != "" && strings.Contains(output, s.timeline):
 		_, err = restore(strings.Replace(s.command, w.past.archive, s.timeline, 1))
+	case choice != nil:
+		_, err = restore(s.command + " " + choice[1])
 	}
 	w.must(err)
 }

@@ -19,7 +19,7 @@ type variables map[string]string
 // hooks are what the operator and the test do while a block runs. The block waits for each.
 type hooks struct {
 	asks    func(question string) // the block asks the operator to do something
-	reaches func()                // the block is about to reach a machine
+	reaches func()                // the block is about to reach a machine, and not only to compare a file
 	waits   func()                // the block is about to sleep
 }
 
@@ -28,7 +28,7 @@ const prelude = `cd $TOP/operator
 tell() { echo "$*" >&3 && builtin read -r -u 4; }
 read() { tell asks "$2"; }
 sleep() { tell waits && command sleep "$@"; }
-ssh() { tell reaches && command ssh "$@" 3>&- 4<&-; }
+ssh() { [[ $* == *"cmp -"* ]] || tell reaches && command ssh "$@" 3>&- 4<&-; }
 scp() { tell reaches && command scp "$@"; }
 `
 

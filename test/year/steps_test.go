@@ -67,7 +67,7 @@ var procedures = []*procedure{
 
 	{"encrypt", []string{"encrypt"}, encrypted, (*walk).encrypt, rolling},
 	{"rotate-key", []string{"rotate-key"}, rotated, (*walk).rotateKey, rolling},
-	{"retire-key", []string{"retire-key"}, retired, (*walk).retireKey, survivesDown},
+	{"retire-key", []string{"retire-key"}, retired, (*walk).retireKey, 0}, // key status needs all members
 	{"purge", []string{"purge"}, always, (*walk).purge, survivesDown | interrupts},
 
 	{"change-secret", []string{"change-secret"}, always, (*walk).changeSecret, rolling},
