@@ -50,6 +50,7 @@ build() {
 	cp test/etcd/differences.txt "$1/differences"
 	cd test/etcd
 	go build -o "$1/bin/" go.etcd.io/etcd/etcdctl/v3 go.etcd.io/etcd/etcdutl/v3
+	go mod download go.etcd.io/etcd/tests/v3 # a module has no directory before that
 	ln -s "$(go list -m -f '{{.Dir}}' go.etcd.io/etcd/tests/v3)" "$1/tests"
 	for kind in common e2e; do
 		go test -c -tags e2e -o "$1/$kind.test" "go.etcd.io/etcd/tests/v3/$kind"
