@@ -48,6 +48,13 @@ func (w *walk) replaceMachine() {
 	replacement.observer = dead.observer
 	w.paste(w.pick(survivors), "replace-machine",
 		variables{"DEAD": dead.address, "NEW": replacement.address, "SURVIVORS": words(survivors)})
+	if dead.observer {
+		w.await("the dead observer is removed", func() error {
+			command := "holdfast member remove " + dead.address + " --yes"
+			_, err := w.tryScript(w.pick(survivors), command, command, hooks{})
+			return err
+		})
+	}
 	w.members = append(w.members, replacement)
 	w.handOutAddresses()
 }
