@@ -6,11 +6,13 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/http"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/dustin/go-humanize"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -225,6 +227,36 @@ func TestStaleMembersKeepTheirStores(t *testing.T) {
 		c.verify(stale[1])
 		if gaveUpStore(stale[0]) || !gaveUpStore(stale[1]) {
 			t.Errorf("they have given up their stores: %v, %v", gaveUpStore(stale[0]), gaveUpStore(stale[1]))
+		}
+	})
+}
+
+// TestNewcomerAsksForItsReserveToo gives a joining member exactly the space that it names. It must raise no alarm.
+func TestNewcomerAsksForItsReserveToo(t *testing.T) {
+	skipIfShort(t)
+	membertest.Virtual(t, func(t *testing.T) {
+		c := startOnEqualDisks(t, 3)
+		c.valueBytes = 50_000
+		c.fill(52)
+		newcomer := c.replaceDisk(c.Others(c.Leader())[0])
+		c.outrun(newcomer)
+		diskOf(newcomer).size.Store(equalDiskBytes / 2)
+		newcomer.Launch()
+		var advice []string
+		c.await("the newcomer names the missing space", func() bool {
+			log := fmt.Sprint(newcomer.Logs.FilterMessageSnippet("abandoned a snapshot").All())
+			advice = regexp.MustCompile(`at least (.+?) more must be free`).FindStringSubmatch(log)
+			return advice != nil
+		})
+		missing, err := humanize.ParseBytes(advice[1])
+		if err != nil {
+			t.Fatal(err)
+		}
+		diskOf(newcomer).size.Add(int64(missing))
+		c.verify(newcomer)
+		time.Sleep(time.Minute)
+		if v := newcomer.Node().Space.Verdict(); v.DiskFull || c.add() {
+			t.Errorf("with %s more, writes are refused, or the disk is full: %+v", advice[1], v)
 		}
 	})
 }

@@ -9,6 +9,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"holdfast/internal/cluster/snapshot"
+	"holdfast/internal/cluster/space"
 	"holdfast/internal/lib/directory"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/shell"
@@ -49,7 +50,7 @@ type Shortage struct {
 	Offer *raftpb.Message // the MsgSnap; it must not be changed
 	At    time.Duration   // when it was refused
 	Size  int64           // about what it takes on disk
-	// Missing is the further free space with which it fits beside the member's store.
+	// Missing is the further free space with which it fits beside the member's store, and leaves a disk that is not full.
 	Missing int64
 	// Removed is the size of the folder removed/ in the data directory, which Holdfast never deletes.
 	Removed int64
@@ -168,8 +169,11 @@ func (in *Incoming) checkRoom(ranOut bool) error {
 		r.shortage.Store(nil)
 		return nil
 	}
+	// The snapshot may take a part of the reserve, which the old store then gives back. A member with few keys would
+	// raise NOSPACE instead, so the operator is asked for that part too.
+	borrowed := max(space.DiskTarget(int64(r.c.Reserve))-int64(in.keepFree)-r.c.KeyBytes(), 0)
 	s := &Shortage{
-		Offer: in.Message, At: now, Size: size, Missing: missing,
+		Offer: in.Message, At: now, Size: size, Missing: missing + borrowed,
 		Removed: r.c.Stores.removedBytes(), commit: r.c.Raft().Commit,
 	}
 	// Nothing is given up for a mere attempt, so here an inexact size counts in full.
