@@ -62,7 +62,9 @@ func (b *storeBuilder) createDataDir(create, complete func() error) (r Result, e
 	}
 	o, id := b.o, b.Identity
 	dir, err := datadir.Open(o.FS, o.DataDir, datadir.Options{Restoring: true, Nested: o.Nested, WALDir: o.WALDir, Keys: o.DirKeys})
-	if err != nil {
+	if errors.Is(err, datadir.ErrEtcd) { // its advice is for a start, and would replace the restore by a migration
+		return r, fmt.Errorf("%s: %w", o.DataDir, ErrNotEmpty)
+	} else if err != nil {
 		return r, err
 	}
 	defer func() { err = errors.Join(err, dir.Close()) }()
