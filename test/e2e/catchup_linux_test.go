@@ -22,20 +22,32 @@ func TestCatchUpOnEqualDisksIntegration(t *testing.T) {
 	c.checkSeparation(stale)
 }
 
-// TestRestoreOnHalfFullDiskIntegration checks the same for a restored store.
+// TestRestoreOnHalfFullDiskIntegration checks the same for a store from a backup, and for one from a snapshot, which
+// takes the way of an import.
 func TestRestoreOnHalfFullDiskIntegration(t *testing.T) {
+	t.Run("backup", func(t *testing.T) { restoreOnHalfFullDisk(t, "restore") })
+	t.Run("snapshot", func(t *testing.T) { restoreOnHalfFullDisk(t, "snapshot restore") })
+}
+
+func restoreOnHalfFullDisk(t *testing.T, restore string) {
 	c := startOnVolumes(t, fullDiskCase{"ext4", 1}, false)
 	m, keys := c.Members[0], c.fillWithLargeValues()
-	backups, data := t.TempDir(), filepath.Join(c.volumes[0].Dir, "data")
-	if r := run(t, "backup", backups, "--endpoints="+m.ClientURL()); r.Code != 0 {
-		t.Fatal(r.Stderr)
+	saved, data := filepath.Join(t.TempDir(), "saved"), filepath.Join(c.volumes[0].Dir, "data")
+	succeed := func(command string, args ...string) {
+		if r := run(t, append(strings.Fields(command), args...)...); r.Code != 0 {
+			t.Fatal(r.Stderr)
+		}
 	}
-	m.Kill()
+	if restore == "restore" {
+		succeed("backup", saved, "--endpoints="+m.ClientURL())
+		m.Kill()
+	} else { // the disk has no room for "snapshot save"
+		m.Kill()
+		succeed("snapshot export", data, saved)
+	}
 	c.must(os.RemoveAll(data))
-	if r := run(t, "restore", backups, "--data-dir="+data, "--name="+m.Name, "--initial-cluster="+m.InitialCluster,
-		"--initial-advertise-peer-urls="+m.PeerURL()); r.Code != 0 {
-		t.Fatal(r.Stderr)
-	}
+	succeed(restore, saved, "--data-dir="+data, "--name="+m.Name, "--initial-cluster="+m.InitialCluster,
+		"--initial-advertise-peer-urls="+m.PeerURL())
 	c.leave(0, 2*c.reserve)
 	c.must(m.Start())
 	c.checkSeparation(m)

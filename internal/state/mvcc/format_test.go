@@ -50,7 +50,7 @@ func TestGoldenRecords(t *testing.T) {
 // So does that of the order of changes, which machine version 2 added.
 func TestGoldenOrder(t *testing.T) {
 	w := newHarness(t, vfs.NewMem(), Options{})
-	importer := NewImporter(w.db)
+	importer := NewImporter(w.db, 0)
 	if err := importer.Add(Change{Revision: 7, Sub: 3, Key: []byte("imported"), Row: NewRow([]byte("imported"), nil, 7, 7, 1, 0)}); err != nil {
 		t.Fatal(err)
 	}

@@ -2,6 +2,7 @@ package mvcc
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -17,28 +18,30 @@ import (
 // their revisions. One goroutine uses it, and nothing else uses the store meanwhile.
 //
 // The history, a record for each change, ascends, so it goes into Pebble tables as it comes. The versions of keys come
-// in any order. They are buffered in memory, and each full buffer is sorted and becomes a table.
+// in any order. They are buffered in memory, and each full buffer is sorted and written to tables.
 type Importer struct {
-	db        *store.DB
-	load      *store.Load
-	group     []Change // changes of the current revision
-	last      ident.Revision
-	bumps     []revisionBump
-	history   *store.TableWriter // nil if there is none
-	unflushed sorter             // versions, and their order, that are not in the store yet
-	points    *pebble.Iterator   // over the versions in the store; nil until it is needed
-	key       []byte
-	value     []byte
+	db         *store.DB
+	load       *store.Load
+	tableBytes uint64
+	group      []Change // changes of the current revision
+	last       ident.Revision
+	bumps      []revisionBump
+	history    *store.TableWriter // nil if there is none
+	unflushed  sorter             // versions, and their order, that are not in the store yet
+	points     *pebble.Iterator   // over the versions in the store; nil until it is needed
+	key        []byte
+	value      []byte
 }
 
 const (
-	importBytes  = 32 << 20 // size of the buffer for versions
-	historyBytes = 64 << 20 // size of a table of the history
+	importBytes       = 32 << 20 // size of the buffer for versions
+	defaultTableBytes = 64 << 20
 )
 
-// NewImporter returns an Importer that writes to db. The caller calls Finish at the end, and Close in any case.
-func NewImporter(db *store.DB) *Importer {
-	return &Importer{db: db, load: db.NewLoad(), unflushed: newSorter()}
+// NewImporter returns an Importer that writes to db. It ends each table at tableBytes; 0 means 64 MiB. The caller calls
+// Finish at the end, and Close in any case.
+func NewImporter(db *store.DB, tableBytes uint64) *Importer {
+	return &Importer{db: db, load: db.NewLoad(), tableBytes: cmp.Or(tableBytes, defaultTableBytes), unflushed: newSorter()}
 }
 
 // Add adds the next change. Revisions must not fall, and the changes of one revision must come in order. Below the
@@ -124,7 +127,7 @@ func (i *Importer) endRevision() error {
 // record adds a record to the current table of the history, and begins a new table when that is full.
 func (i *Importer) record(key, value []byte) (err error) {
 	i.key, i.value = key, value
-	if i.history != nil && i.history.Size() >= historyBytes {
+	if i.history != nil && i.history.Size() >= i.tableBytes {
 		if err := i.endHistory(); err != nil {
 			return err
 		}
@@ -180,7 +183,7 @@ func (i *Importer) previousRevision(c Change, distinctKeys bool) (ident.Revision
 }
 
 // flush writes the buffered records into sorted Pebble tables and ingests them. Each kind of record (family, the first
-// byte of its key) gets its own table.
+// byte of its key) gets its own tables.
 func (i *Importer) flush() error {
 	if err := i.endReads(); err != nil {
 		return err
@@ -188,7 +191,8 @@ func (i *Importer) flush() error {
 	var tables []*store.TableWriter
 	family := byte(0)
 	err := i.unflushed.sorted(func(key, value []byte) error {
-		if key[0] != family { // a table must not span the records between two families
+		// A table must not span the records between two families.
+		if key[0] != family || tables[len(tables)-1].Size() >= i.tableBytes {
 			t, err := i.load.Create(false)
 			if err != nil {
 				return err

@@ -80,7 +80,7 @@ func TestLargeExport(t *testing.T) {
 	}
 	const revisions, puts = 600, 10 // the keys of a revision are not sorted
 	db := newStore(t)
-	keys := mvcc.NewImporter(db)
+	keys := mvcc.NewImporter(db, 0)
 	random := rand.New(rand.NewPCG(1, 2))
 	value := make([]byte, 4000)
 	versions := map[string]int64{}

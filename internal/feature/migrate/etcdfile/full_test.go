@@ -23,7 +23,7 @@ func TestExportOnAFullDisk(t *testing.T) {
 		t.Skip("a long test")
 	}
 	db := newStore(t)
-	keys := mvcc.NewImporter(db)
+	keys := mvcc.NewImporter(db, 0)
 	random := rand.New(rand.NewPCG(1, 2))
 	const revisions = sortBytes>>20 + 4 // more than is sorted in memory
 	for i := range revisions {

@@ -29,6 +29,8 @@ type ImportOptions struct {
 	// compacted, so that watchers have to read the keys again.
 	BumpRevision  int64
 	MarkCompacted bool
+	// TableBytes is the size at which a table of the store is finished; 0 means 64 MiB.
+	TableBytes uint64
 	// Progress is called regularly with the number of changes that were read. It may be nil.
 	Progress func(changes int64)
 }
@@ -120,7 +122,7 @@ func (i *importer) set(key, value []byte) {
 // readKeys imports all revisions in etcd's bucket "key" into the store, and attaches the keys to their leases. It sets the
 // revision and the number of changes in the summary, and returns the store's counts of keys.
 func (i *importer) readKeys() (mvcc.Counts, error) {
-	keys := mvcc.NewImporter(i.db)
+	keys := mvcc.NewImporter(i.db, i.o.TableBytes)
 	defer func() { _ = keys.Close() }()
 	s := &i.summary
 	s.Revision = mvcc.FirstRevision

@@ -26,6 +26,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"holdfast/internal/cluster/snapshot"
 	"holdfast/internal/config"
 	"holdfast/internal/feature/migrate/etcdfile"
 	"holdfast/internal/lib/directory"
@@ -191,6 +192,7 @@ func (b *storeBuilder) createEmpty() error {
 // importEtcd copies etcd's data into the store. isDir says that it is from a data directory, which also has a log.
 func (b *storeBuilder) importEtcd(f *etcdfile.File, isDir bool) (err error) {
 	options := b.o.ImportOptions
+	options.TableBytes = snapshot.TableBytes(b.storeFS, b.storeDir)
 	if isDir { // the revision is raised after the log was replayed
 		options.BumpRevision, options.MarkCompacted = 0, false
 	}
