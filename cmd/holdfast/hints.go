@@ -15,7 +15,7 @@ import (
 )
 
 // treeFlags are the flags with which Consul, etcd v2 and the shell apply a command to all keys below one.
-var treeFlags = []string{"recursive", "recurse", "r", "R", "rf"}
+var treeFlags = []string{"recursive", "recurse", "recursive=true", "r", "R", "rf", "fr"}
 
 // printHints follows up the error of a command line. It reports an unknown command, which cobra leaves to its caller,
 // and prints the line that does the job of another tool's.
@@ -23,10 +23,10 @@ func printHints(w io.Writer, root *cobra.Command, args []string, err error) {
 	connection, rest := connect.SplitClientFlags(args)
 	var words, flags []string
 	for _, arg := range rest {
-		if strings.HasPrefix(arg, "-") {
-			flags = append(flags, strings.TrimLeft(arg, "-"))
-		} else {
+		if !strings.HasPrefix(arg, "-") {
 			words = append(words, arg)
+		} else if arg != "-f" { // rm's flag for not asking
+			flags = append(flags, strings.TrimLeft(arg, "-"))
 		}
 	}
 	if len(words) == 0 {
@@ -40,12 +40,16 @@ func printHints(w io.Writer, root *cobra.Command, args []string, err error) {
 	if len(meant) == 0 {
 		command = strings.ToLower(words[0])
 	}
-	line := sameJob(command, operands, flags)
+	// Other tools mean two keys where get and del mean a range, and many keys where we take a star literally.
+	isRange := (command == "get" || command == "del") && len(operands) > 1
+	differs := isRange || len(operands) > 0 && strings.Contains(operands[0], "*")
+	var line []string
+	if !differs {
+		line = sameJob(command, operands, flags)
+	}
 	if strings.HasPrefix(err.Error(), "unknown command") {
 		message, _, _ := strings.Cut(err.Error(), "\n") // the following lines are cobra's suggestions
-		// Other tools mean two keys where get and del mean a range.
-		isRange := (command == "get" || command == "del") && len(operands) > 1 && len(flags) == 0
-		if line == nil && len(meant) > 0 && !isRange {
+		if line == nil && len(meant) > 0 && !differs {
 			message += ", did you mean " + command + "?"
 		}
 		fmt.Fprintf(w, "holdfast: %s (\"holdfast --help\" lists the commands)\n", message)
@@ -69,6 +73,8 @@ func showLease(key string) []string { return []string{"get", key, "-w", "table"}
 func sameJob(command string, operands, flags []string) []string {
 	if len(flags) == 1 && len(operands) == 1 {
 		return treeJob(command, operands[0], flags[0])
+	} else if len(flags) == 1 && len(operands) == 0 && command == "ls" {
+		return treeJob(command, "/", flags[0])
 	}
 	switch {
 	case len(flags) > 0:
@@ -76,11 +82,9 @@ func sameJob(command string, operands, flags []string) []string {
 		return showLease(operands[0])
 	case command == "expire" && len(operands) == 2:
 		return []string{"put", operands[0], "--ignore-value", "--ttl=" + operands[1]}
-	case command == "lease" && len(operands) == 2 && (operands[0] == "ttl" || operands[0] == "timetolive"):
+	case command == "lease" && len(operands) == 2 && operands[0] == "timetolive":
 		if _, err := strconv.ParseInt(operands[1], 16, 64); err != nil { // it is a key, and no id of a lease
 			return showLease(operands[1])
-		} else if operands[0] == "ttl" {
-			return []string{"lease", "timetolive", operands[1]}
 		}
 	}
 	return nil

@@ -23,20 +23,22 @@ func TestHintsForOtherToolsIntegration(t *testing.T) {
 	inShapes(t, func(c *advisedCluster) {
 		c.script("holdfast put /apple 1 && holdfast put /session alive --ttl=10m")
 		const leaseInTable = `alive.*\b([0-9a-f]{12,16})\b`
-		for _, line := range []string{"ttl", "TTL", "lease ttl", "lease timetolive"} {
+		for _, line := range []string{"ttl", "TTL", "lease timetolive"} {
 			lease := c.take(c.follow("holdfast "+line+" /session"), leaseInTable)
 			second := c.take(c.script("! holdfast "+line+" /session"), `left:\n  (.*)`)
 			c.take(c.script(strings.Replace(second, "LEASE", lease, 1)), `TTL\(600s\), remaining`)
 		}
 		c.follow("holdfast expire /session 900")
 		lease := c.take(c.script("holdfast get /session -w table"), leaseInTable)
-		c.take(c.follow("holdfast lease ttl "+lease), `TTL\(900s\)`)
+		c.take(c.script("! holdfast lease ttl "+lease), `did you mean timetolive\?`)
+		c.take(c.script("holdfast lease timetolive "+lease), `TTL\(900s\)`)
 
 		for line, want := range map[string]string{
 			"kv get -recurse /app": "^/app/a\n1\n$", "get --recursive /app/": "^/app/a\n1\n$",
 			"kv get -keys /app": "^/app/a\n\n$", "get -keys /app": "^/app/a\n\n$", "ls -r /app": "^/app/a\n\n$",
 			"rm --recursive /app": "^1\n$", "rm -rf /app": "^1\n$", "kv delete -recurse /app": "^1\n$",
-			"del /app --recursive": "^1\n$",
+			"del /app --recursive": "^1\n$", "rm -fr /app": "^1\n$", "rm -r -f /app": "^1\n$",
+			"ls --recursive": "^/app/a\n\n/apple\n",
 		} {
 			c.script("holdfast put /app/a 1")
 			c.take(c.follow("holdfast "+line), want)
@@ -52,7 +54,8 @@ func TestHintsForOtherToolsIntegration(t *testing.T) {
 
 		c.mustLack(c.script("! holdfast rm -r ''"), "--prefix")
 		for _, line := range []string{"rm a b", "mget a b", "setex a 5 b", "rmdir /app", "scan 0",
-			"serve --port=1", "serve --host=a", "ls --keys", "get a --port=1"} {
+			"serve --port=1", "serve --host=a", "ls --keys", "get a --port=1", "rm -rf /app /logs", "rm a c --yes",
+			"keys '*'", "rm -rf '/app/*'"} {
 			c.mustLack(c.script("! holdfast "+line), "id you mean")
 		}
 	}, clusterShape{members: 1})
@@ -85,6 +88,7 @@ func TestSynonymsIntegration(t *testing.T) {
 		"member list":   {"", "%", "started"},
 		"member remove": {"id=$(" + addLearner + ")", "% $id", "removed"},
 		"list":          {"holdfast role add listed", "role %", "listed"},
+		"new":           {"", "secret % fresh.secret", "fresh.secret"},
 		"add":           {"", "role % added", "created"},
 		"grant":         {"", "lease % 60", "granted"},
 		"delete":        {"holdfast role add r", "role % r", "deleted"},
@@ -132,6 +136,7 @@ func TestConsoleWithoutTLSIntegration(t *testing.T) {
 		page, err := io.ReadAll(answer.Body)
 		c.must(err)
 		c.take(string(page), "The console needs JavaScript")
+		c.take(c.script("! holdfast console --endpoints="+servertest.FreeAddress(c.t)), "no endpoint answers")
 		c.restart(c.Members[0], "--console=off")
 		c.take(c.script("! holdfast console"), "no endpoint has a console")
 	}, clusterShape{members: 1})

@@ -33,6 +33,9 @@ func TestRunbookForEtcdctlIntegration(t *testing.T) {
 		connected := "etcdctl --endpoints " + c.Members[0].ClientURL() + " --user=root:hidden "
 		c.take(follow(connected+"-w json snapshot status s.db"), `"revision":26`)
 		c.take(follow("etcdctl --data-dir drill snapshot restore s.db"), "--data-dir drill")
+		c.take(follow("etcdctl snapshot restore s.db"), "Made default.etcd") // where etcd looks for it
+		c.take(follow("etcdctl snapshot restore s.db --name m1 --initial-cluster m1=http://localhost:2380"), "Made m1.etcd")
+		c.take(c.script("etcdctl snapshot restore --help"), "holdfast snapshot restore --help\n")
 		for _, m := range c.Members {
 			follow(connected + "snapshot restore " + restoreArguments(m))
 		}
@@ -60,6 +63,7 @@ func TestRemedyRestoreSnapshotIntegration(t *testing.T) {
 			c.take(refusal, "not the only one")
 			c.stepsOf(remedy.RestoreSnapshot, refusal)
 			c.take(c.script("! holdfast doctor -w json --data-dir="+shell.Quote(m.Dir)), "has just restored")
+			c.take(c.script("! "+command+" "+restoreArguments(m)), "name another, or move it away")
 			c.moveAway(m)
 			c.types(command + " " + restoreArguments(m))
 		}

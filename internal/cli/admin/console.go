@@ -115,7 +115,8 @@ func printPlainConsole(cmd *cobra.Command, spec clientv3.ConfigSpec, timeout tim
 // findConsole returns the address of the first endpoint whose console admits this client.
 func findConsole(ctx context.Context, transport http.RoundTripper, scheme string, spec clientv3.ConfigSpec,
 	timeout time.Duration) (string, error) {
-	failed := errors.New("no endpoint has a console for this client; with --listen-console-urls, give that URL as --endpoints")
+	var failed error
+	answered := false
 	for _, endpoint := range spec.Endpoints {
 		address := strings.TrimSuffix(strings.TrimPrefix(endpoint, scheme+"://"), "/")
 		request, err := http.NewRequestWithContext(ctx, http.MethodGet, scheme+"://"+address+"/console/session", nil)
@@ -124,6 +125,7 @@ func findConsole(ctx context.Context, transport http.RoundTripper, scheme string
 		}
 		answer, err := (&http.Client{Transport: transport, Timeout: timeout}).Do(request)
 		if err == nil {
+			answered = true
 			text, _ := io.ReadAll(io.LimitReader(answer.Body, 500))
 			_ = answer.Body.Close()
 			if answer.StatusCode == http.StatusOK {
@@ -136,7 +138,11 @@ func findConsole(ctx context.Context, transport http.RoundTripper, scheme string
 	if found, lasting := doctor.Connection(ctx, doctor.Options{Spec: spec, Timeout: timeout}); lasting {
 		return "", errors.New(found.Sentence + "\n" + found.Advice)
 	}
-	return "", failed
+	if !answered {
+		return "", errors.Join(errors.New(`no endpoint answers; "holdfast status" says more`), failed)
+	}
+	return "", errors.Join(errors.New("no endpoint has a console for this client; with --listen-console-urls, give "+
+		"that URL as --endpoints"), failed)
 }
 
 // listenAtLoopback opens a port at 127.0.0.1, and at ::1 if the machine has it. Browsers try both for a name in

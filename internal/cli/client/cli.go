@@ -21,6 +21,7 @@
 package client
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"path/filepath"
@@ -98,7 +99,7 @@ func Main(v connect.Version, args []string, stdin io.Reader, stdout, stderr io.W
 	root.SetErr(stderr)
 	cmdline.RejectUnknownCommands(root)
 	err := root.Execute()
-	if line := movedSnapshotCommand(args); err != nil && line != "" {
+	if line := movedSnapshotCommand(args); line != "" && (err != nil || slices.Contains(args, "--help")) {
 		fmt.Fprintln(stderr, "etcd 3.6 has moved that command out of etcdctl. Holdfast's is:\n  "+line)
 	}
 	return cmdline.ExitCode(err)
@@ -119,7 +120,24 @@ func movedSnapshotCommand(args []string) string {
 	format := slices.DeleteFunc(flags, func(flag string) bool {
 		return words[i+1] != "status" || !strings.HasPrefix(flag, "--write-out=")
 	})
-	return shell.Command(slices.Concat([]string{"holdfast"}, words[i:], words[:i], format)...)
+	line := slices.Concat([]string{"holdfast"}, words[i:], words[:i], format)
+	// The runbook's next line starts etcd, which would begin with an empty store beside NAME.holdfast.
+	if words[i+1] == "restore" && valueOfFlag(line, "--data-dir") == "" && !slices.Contains(line, "--help") {
+		line = append(line, "--data-dir="+cmp.Or(valueOfFlag(line, "--name"), "default")+".etcd")
+	}
+	return shell.Command(line...)
+}
+
+// valueOfFlag returns the last value that a command line gives a flag, or "".
+func valueOfFlag(line []string, flag string) (value string) {
+	for i, word := range line {
+		if after, ok := strings.CutPrefix(word, flag+"="); ok {
+			value = after
+		} else if word == flag && i+1 < len(line) {
+			value = line[i+1]
+		}
+	}
+	return value
 }
 
 // etcdctlCommands returns the commands that etcdctl has, too.

@@ -34,13 +34,14 @@ var Synonyms = []struct{ Command, Words string }{
 	{"member remove", "force-leave"},
 
 	{"list", "ls"},
+	{"new", "create generate"}, // before add, which for a secret begins a rotation
 	{"add", "create new"},
 	{"grant", "create new add"},
 	{"delete", "del remove rm"},
 	{"remove", "del delete rm"},
 	{"revoke", "del delete remove rm destroy"},
 	{"keep-alive", "renew refresh"},
-	{"timetolive", "info get"},
+	{"timetolive", "ttl info get"},
 	{"passwd", "password"},
 	{"use", "use-context switch"},
 }

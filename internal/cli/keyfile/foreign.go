@@ -73,7 +73,10 @@ func parseForeign(text []byte, more bool) (*File, error) {
 
 // foreignEntry reads the next entry, and decodes its key.
 func (r *jsonReader) foreignEntry() (e foreignEntry, err error) {
-	switch err = r.Decode(&e); {
+	err = r.Decode(&e)
+	switch wrong, isWrongType := errors.AsType[*json.UnmarshalTypeError](err); {
+	case isWrongType:
+		err = fmt.Errorf("a JSON %s has no place in an entry of etcdctl or Consul", wrong.Value)
 	case err != nil:
 	case e.ModRevision != "":
 		e.Key, err = decodeBase64(e.Key)

@@ -76,6 +76,7 @@ func TestKeyFileAsTyped(t *testing.T) {
 		"prefix: /\nkeys:\n  ! /a: b":                 "line 3: YAML drops",
 		`{"header":{},"count":3}`:                     "no values",
 		`[]`:                                          "no values",
+		`[1]`:                                         "a JSON number has no place",
 		`[{"key":"YQ==","mod_revision":2}]`:           "no values",
 		`[{"key":"YQ==","value":"YQ=="}]`:             "an entry needs",
 		`[{"key":"a","flags":0,"value":"a b"}]`:       "illegal base64",

@@ -6,5 +6,6 @@ var RestoreSnapshot = &Remedy{
 	needs: []need{{clause: "etcd's tool has just restored this directory"}},
 	goal:  "restore that snapshot with Holdfast instead",
 	cost:  "Writes since the snapshot are lost.",
-	steps: `For each member, move the directory away, and run "holdfast snapshot restore" with the same arguments.`,
+	steps: `For each member, move the directory away, and run "holdfast snapshot restore" with the same arguments. ` +
+		`Give that directory as --data-dir, because the default differs.`,
 }
