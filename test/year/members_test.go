@@ -192,6 +192,9 @@ func (w *walk) restoreAtSecondSite() {
 		}
 		return nil
 	})
+	if advice := w.shell(w.pick(second), "holdfast doctor -w json || true"); !strings.Contains(advice, "do not start it") {
+		w.t.Fatalf("the doctor does not warn against a start of the old voters: %s", advice)
+	}
 	w.chooseVoters(second)
 
 	for _, m := range lost {

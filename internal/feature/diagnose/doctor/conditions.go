@@ -450,7 +450,8 @@ var peerListConditions = []condition{
 	{"member-unlisted", Warning, "The member {name} at {urls} is not in the peer list.",
 		onlyTheManual, nil},
 	{"peer-not-joined", Warning, "{url} is in the peer list, but is not a member.",
-		"Start the member there, or take it out of the list. " +
+		"If that machine has data from before a restore, do not start it: it could form a second cluster. " +
+			"Otherwise start the member there, or take it out of the list. " +
 			"If it runs, its log and its /readyz say what it waits for.", nil},
 	{"removed-files", Warning, "{path} has the files of a member that the cluster has removed.",
 		"After a recovery or a mistaken --force-new-cluster, such folders may be the only copy of the lost writes. " +
