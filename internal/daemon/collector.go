@@ -23,8 +23,8 @@ func (m *Member) reportMetrics(r metric.Report) {
 	setting("min-free-bytes", float64(m.node.MinFreeBytes))
 	begun := !m.core.Versions().New()
 	versions := m.core.Versions().Status()
-	r.Gauge("holdfast_machine_version", "The machine version of the cluster.", float64(versions.Current))
-	r.Gauge("holdfast_machine_version_supported", "The newest machine version that all members support; 0 while one is not connected or the cluster waits for its first version.",
+	r.Gauge("holdfast_machine_version", "The cluster format version.", float64(versions.Current))
+	r.Gauge("holdfast_machine_version_supported", "The newest cluster format version that all members support; 0 while one is not connected or the cluster waits for its first version.",
 		metric.Bool(begun)*float64(versions.Supported()))
 	if usage, err := directory.Usage(m.fs, c.DataDir); err == nil {
 		r.Gauge("holdfast_disk_free_bytes", "Free bytes on the file system of the data directory.", float64(usage.AvailBytes))
