@@ -73,10 +73,10 @@ func showLease(key string) []string { return []string{"get", key, "-w", "table"}
 func sameJob(command string, operands, flags []string) []string {
 	if len(flags) == 1 && len(operands) == 1 {
 		return treeJob(command, operands[0], flags[0])
-	} else if len(flags) == 1 && len(operands) == 0 && command == "ls" {
-		return treeJob(command, "/", flags[0])
 	}
 	switch {
+	case command == "ls" && len(operands) == 0 && len(flags) == 1 && slices.Contains(treeFlags, flags[0]):
+		return []string{"get", "--prefix", "", "--keys-only"}
 	case len(flags) > 0:
 	case command == "ttl" && len(operands) == 1:
 		return showLease(operands[0])

@@ -99,7 +99,7 @@ func Main(v connect.Version, args []string, stdin io.Reader, stdout, stderr io.W
 	root.SetErr(stderr)
 	cmdline.RejectUnknownCommands(root)
 	err := root.Execute()
-	if line := movedSnapshotCommand(args); line != "" && (err != nil || slices.Contains(args, "--help")) {
+	if line := movedSnapshotCommand(args); line != "" && (err != nil || asksForHelp(args)) {
 		fmt.Fprintln(stderr, "etcd 3.6 has moved that command out of etcdctl. Holdfast's is:\n  "+line)
 	}
 	return cmdline.ExitCode(err)
@@ -122,10 +122,14 @@ func movedSnapshotCommand(args []string) string {
 	})
 	line := slices.Concat([]string{"holdfast"}, words[i:], words[:i], format)
 	// The runbook's next line starts etcd, which would begin with an empty store beside NAME.holdfast.
-	if words[i+1] == "restore" && valueOfFlag(line, "--data-dir") == "" && !slices.Contains(line, "--help") {
+	if words[i+1] == "restore" && valueOfFlag(line, "--data-dir") == "" && !asksForHelp(line) {
 		line = append(line, "--data-dir="+cmp.Or(valueOfFlag(line, "--name"), "default")+".etcd")
 	}
 	return shell.Command(line...)
+}
+
+func asksForHelp(line []string) bool {
+	return slices.Contains(line, "--help") || slices.Contains(line, "-h")
 }
 
 // valueOfFlag returns the last value that a command line gives a flag, or "".
