@@ -128,6 +128,7 @@ func (w *walk) chooseVoters(voters []*machine) {
 	}
 	w.paste(w.pick(w.members), "switch-sites", variables{"VOTERS": strings.Join(addressesOf(voters), ","),
 		"PEERS": peers(w.members), "MEMBERS": words(w.members)})
+	w.handOutAddresses()
 }
 
 // recoverMajority loses the main site, or else all members but one. The lost members return with their old data.
