@@ -15,7 +15,7 @@ import (
 )
 
 // treeFlags are the flags with which Consul, etcd v2 and the shell apply a command to all keys below one.
-var treeFlags = []string{"recursive", "recurse", "recursive=true", "r", "R", "rf", "fr"}
+var treeFlags = []string{"recursive", "recurse", "recursive=true", "r", "R", "rf", "Rf", "fr"}
 
 // printHints follows up the error of a command line. It reports an unknown command, which cobra leaves to its caller,
 // and prints the line that does the job of another tool's.
