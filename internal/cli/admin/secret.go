@@ -177,7 +177,8 @@ func checkMembers(members []doctor.MemberSecret, path string, allowed ...tlsconf
 		if m.Problem != "" {
 			err = errors.Join(err, fmt.Errorf("member %s: %s", shell.Text(m.Name), shell.Text(m.Problem)))
 		} else if !slices.Contains(allowed, m.Summary) {
-			err = errors.Join(err, fmt.Errorf("member %s has %s, but %s has %v: copy the newest file to every machine",
+			err = errors.Join(err, fmt.Errorf("member %s has %s, but %s has %v: copy the newest file to every machine, "+
+				"but first add any revocation that only another file has",
 				shell.Text(m.Name), shell.Text(m.Summary.String()), path, allowed[0]))
 		}
 	}
