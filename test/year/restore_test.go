@@ -87,17 +87,27 @@ func (w *walk) archiveSource(flags string, p point) source {
 // lastBackup is one of the choices after a recovered cluster was restored to a state from before its recovery.
 var lastBackup = regexp.MustCompile(`(--to-revision=\d+) for the last backup`)
 
-// restoreFrom calls restore with the source's command. If that lists several histories, the operator names one.
+var timeFlag = regexp.MustCompile(`--at=\S+`)
+
+// restoreFrom calls restore with the source's command. If that refuses and offers choices, the operator takes one.
 func (w *walk) restoreFrom(s source, restore func(command string) (string, error)) {
-	output, err := restore(s.command)
-	switch choice := lastBackup.FindStringSubmatch(output); {
-	case err == nil:
-	case s.timeline != "" && strings.Contains(output, s.timeline):
-		_, err = restore(strings.Replace(s.command, w.past.archive, s.timeline, 1))
-	case choice != nil:
-		_, err = restore(s.command + " " + choice[1])
+	for command := s.command; ; {
+		output, err := restore(command)
+		switch choice := lastBackup.FindStringSubmatch(output); {
+		case err == nil:
+			return
+		case s.timeline != "" && strings.Contains(output, s.timeline) && !strings.Contains(command, s.timeline):
+			command = strings.Replace(command, w.past.archive, s.timeline, 1)
+		case choice != nil && command == s.command:
+			command += " " + choice[1]
+		// All members were stopped before the archive got the next write, so nobody knows the time of that.
+		case strings.Contains(output, fmt.Sprintf("the nearest states are revision %d ", s.revision)) &&
+			timeFlag.MatchString(command):
+			command = timeFlag.ReplaceAllString(command, fmt.Sprint("--to-revision=", s.revision))
+		default:
+			w.must(err)
+		}
 	}
-	w.must(err)
 }
 
 // earlierPoint chooses the end of any step since the archive was switched on, also one that a restore has discarded.
