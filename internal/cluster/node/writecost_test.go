@@ -21,6 +21,7 @@ import (
 func TestCostOfOneWrite(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		var messages, syncs atomic.Int64
+		var writing atomic.Bool
 		countSyncs := errorfs.InjectorFunc(func(op errorfs.Op) error {
 			if op.Kind == errorfs.OpFileSync || op.Kind == errorfs.OpFileSyncData || op.Kind == errorfs.OpFileSyncTo {
 				syncs.Add(1)
@@ -36,18 +37,22 @@ func TestCostOfOneWrite(t *testing.T) {
 			if !isHeartbeat && m.Kind != transport.KindHealth && m.Kind != transport.KindDigest {
 				messages.Add(1)
 			}
-			return false
+			// An answer to a heartbeat that meets a write makes the leader probe the follower's log with further messages.
+			return m.Raft.GetType() == raftpb.MsgHeartbeatResp && writing.Load()
 		}
 		net.Mu.Unlock()
 		for _, m := range all {
 			nodetest.Write(t, m, "first", "x")
-			time.Sleep(time.Second)
+			time.Sleep(time.Second + 137*time.Microsecond) // no write begins at the instant of a tick
 			messages.Store(0)
 			syncs.Store(0)
 			const writes = 50
 			for i := range writes {
+				writing.Store(true)
 				nodetest.Write(t, m, fmt.Sprint("key", i), strings.Repeat("v", 100))
-				time.Sleep(20 * time.Millisecond)
+				time.Sleep(time.Millisecond) // the slower follower finishes too
+				writing.Store(false)
+				time.Sleep(22 * time.Millisecond)
 			}
 			sent, synced := messages.Load(), syncs.Load()
 			t.Logf("%d writes, at the leader: %v; %d messages, %d syncs", writes, m == leader, sent, synced)
