@@ -352,8 +352,10 @@ func TestKeylessMemberAsksByItself(t *testing.T) {
 		c.await("the member gives up its store", func() bool { return gaveUpStore(stale) })
 		first.Kill()
 		c.cutPower(stale)
-		diskOf(stale).size.Store(diskOf(stale).used() + 2*tightReserve)
 		stale.Launch()
+		// The power cut may have brought the old store back. The start removes it, and asks for a snapshot a second later.
+		time.Sleep(500 * time.Millisecond)
+		diskOf(stale).size.Store(diskOf(stale).used() + 2*tightReserve)
 		c.await("the member lacks room", func() bool { return logged(stale, "abandoned a snapshot") })
 		c.Put(c.Client(second), "needs both members", "")
 		code, page := membertest.Get(t, "http://"+stale.PeerAddress+"/peers")
