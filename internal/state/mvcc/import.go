@@ -41,7 +41,8 @@ const (
 // NewImporter returns an Importer that writes to db. It ends each table at tableBytes; 0 means 64 MiB. The caller calls
 // Finish at the end, and Close in any case.
 func NewImporter(db *store.DB, tableBytes uint64) *Importer {
-	return &Importer{db: db, load: db.NewLoad(), tableBytes: cmp.Or(tableBytes, defaultTableBytes), unflushed: newSorter()}
+	tableBytes = cmp.Or(tableBytes, defaultTableBytes)
+	return &Importer{db: db, load: db.NewLoad(), tableBytes: tableBytes, unflushed: newSorter()}
 }
 
 // Add adds the next change. Revisions must not fall, and the changes of one revision must come in order. Below the

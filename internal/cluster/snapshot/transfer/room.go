@@ -50,7 +50,7 @@ type Shortage struct {
 	Offer *raftpb.Message // the MsgSnap; it must not be changed
 	At    time.Duration   // when it was refused
 	Size  int64           // about what it takes on disk
-	// Missing is the further free space with which it fits beside the member's store, and leaves a disk that is not full.
+	// Missing is the further free space with which it fits beside the member's store, and the disk is not full then.
 	Missing int64
 	// Removed is the size of the folder removed/ in the data directory, which Holdfast never deletes.
 	Removed int64
