@@ -109,12 +109,13 @@ func startWithStaleMember(t *testing.T) (c *volumeCluster, keys *keyLedger, stal
 	return c, keys, stale
 }
 
-// fillWithLargeValues writes until the stores take more room than they leave.
+// fillWithLargeValues writes two and a half reserves. The disks also have room for the log, and for the files that such
+// quick writes replace. The caller then takes that room away.
 func (c *volumeCluster) fillWithLargeValues() *keyLedger {
 	keys := newKeyLedger(c)
 	keys.keyBytes, keys.valueBytes = 16, 100_000
 	for i := range c.Members {
-		c.leave(i, 5*c.reserve)
+		c.leave(i, 7*c.reserve)
 	}
 	for blobBytes(c.Members[len(c.Members)-1]) < c.reserve*5/2 {
 		if keys.write(2) {
