@@ -11,13 +11,17 @@ import (
 // TestNoRoomForASecondStoreIntegration lets members miss too much for the log on disks that hold only one store. They
 // return during random faults. All must catch up, and an up-to-date majority must keep its stores (integrity.G5).
 func TestNoRoomForASecondStoreIntegration(t *testing.T) {
-	first := scriptSeed(t)
-	for i := range servertest.FromEnv(t, "HOLDFAST_RETURNS", 2) {
-		t.Run(fmt.Sprint(first+i), func(t *testing.T) {
-			options := Options{Sizes: shortLog, StoreRoom: 700 << 10, TurnAway: i%4 < 2}
-			corner{members: 3 + 2*int(i%2), options: options, tell: returnToCrampedDisks}.run(t, first+i)
+	run := func(name string, seed, shape uint64) {
+		t.Run(name, func(t *testing.T) {
+			options := Options{Sizes: shortLog, StoreRoom: 700 << 10, TurnAway: shape%4 < 2}
+			corner{members: 3 + 2*int(shape%2), options: options, tell: returnToCrampedDisks}.run(t, seed)
 		})
 	}
+	first := scriptSeed(t)
+	for i := range servertest.FromEnv(t, "HOLDFAST_RETURNS", 2) {
+		run(fmt.Sprint(first+i), first+i, i)
+	}
+	run("an election interrupts the transfer", 80, 3)
 }
 
 func returnToCrampedDisks(s *story) {

@@ -65,10 +65,21 @@ func (r *Receiver) Refetch(ctx context.Context) error { return r.refetch(ctx, to
 // Ask is Refetch for a member that is behind, and to which raft may send no snapshot. The error is ErrTooManyRequests
 // while one is under way.
 func (r *Receiver) Ask(ctx context.Context) error {
-	if r.underWay.Load() > 0 {
+	if r.underWay.Load() > r.outdated() {
 		return fmt.Errorf("%w: a snapshot is under way", nodeerror.ErrTooManyRequests)
 	}
 	return r.refetch(ctx, toCatchUp)
+}
+
+// outdated returns 1 if the arriving snapshot is from an earlier term, and else 0. Raft would ignore that snapshot, and
+// the transport may wait a minute for its sender. A requested snapshot replaces it.
+func (r *Receiver) outdated() int32 {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if in := r.mu.arriving; in != nil && ident.Term(in.Message.GetTerm()) < r.c.Raft().Term {
+		return 1
+	}
+	return 0
 }
 
 // errNotSent means that the leader has not agreed to send a snapshot.
