@@ -144,10 +144,11 @@ func (s *snapshotSender) attempt(ctx context.Context) error {
 	s.p.setHello(h)
 	stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
 	defer stop()
-	var writing sync.Mutex
+	// A mutex would stop the virtual time of tests while a keep-alive waits behind a blocked write.
+	writing := make(chan struct{}, 1)
 	write := func(frame []byte) error { // without a deadline: the receiver may read slowly as long as its frames arrive
-		writing.Lock()
-		defer writing.Unlock()
+		writing <- struct{}{}
+		defer func() { <-writing }()
 		n, err := conn.Write(frame)
 		s.p.metrics.sentBytes.Add(float64(n))
 		return err
