@@ -40,7 +40,9 @@ func TestRootInAnotherUsersDirectoryIntegration(t *testing.T) {
 		c.awaitLog(m, "chown -R 54321 "+shell.Quote(archive), func() { c.start(m) })
 		c.must(m.Ready(within(c.t)))
 		waitFor(c.t, "a timeline", func() bool { return c.command("ls theirs/archive/*/origin").Run() == nil })
+		c.stop(m) // chown fails if a temporary file disappears meanwhile
 		c.script("chown -R 54321 theirs/archive")
+		c.start(m)
 		refusal := c.script("! holdfast key retire theirs/archive/*/ --encryption-key=mine/master.key")
 		c.take(refusal, "belongs to 54321: run the command as that user")
 	}, aloneListed)
