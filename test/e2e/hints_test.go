@@ -58,7 +58,7 @@ func TestHintsForOtherToolsIntegration(t *testing.T) {
 			"keys '*'", "rm -rf '/app/*'"} {
 			c.mustLack(c.script("! holdfast "+line), "id you mean")
 		}
-	}, clusterShape{members: 1})
+	}, clusterShape{members: 1}, clusterShape{members: 1, peers: true, passwords: true})
 }
 
 // Each word of another tool leads to a command that works with the same arguments.

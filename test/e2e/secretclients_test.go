@@ -134,6 +134,34 @@ assert c.get("/app/k")[0] == b"blue"`, at, app.Cacert, app.Cert, app.Key},
 	mustHave(t, "issued after the revocation", c.fetch(third, at, "/version", ""), "etcdserver")
 }
 
+// Two machines have revoked different certificates. The advice of "secret status" keeps both revocations.
+func TestDifferentRevocationsIntegration(t *testing.T) {
+	t.Parallel()
+	c := newSecretCluster(t, 2)
+	c.start("https", withSecret)
+	first, second, spared := c.issue("first", "first"), c.issue("second", "second"), c.issue("spared", "spared")
+	mustPrint(t, servertest.Run(t, "", "certificate", "revoke", second.Cert, "--secret-file="+c.path("secret1")), 0)
+	c.must("certificate", "revoke", first.Cert)
+	c.copyTo(0)
+	mustPrint(t, c.run("secret", "status"), 1, "first add any revocation that only another file has")
+
+	newest := string(c.read("secret"))
+	for line := range strings.Lines(string(c.read("secret1"))) {
+		if !strings.Contains(newest, line) {
+			newest += line
+		}
+	}
+	servertest.WriteFile(t, c.dir, "secret", []byte(newest))
+	c.copyTo(0)
+	c.copyTo(1)
+	servertest.WaitFor(t, "the members have the file", func() bool { return c.run("secret", "status").Code == 0 })
+	for _, at := range c.clients {
+		mustHave(t, "revoked at the first machine", c.fetch(first, at, "/version", ""), "no answer")
+		mustHave(t, "revoked at the second machine", c.fetch(second, at, "/version", ""), "no answer")
+		mustHave(t, "not revoked", c.fetch(spared, at, "/version", ""), "etcdserver")
+	}
+}
+
 // TestSecretWithoutClientCertificatesIntegration checks that commands are still root where clients need no certificate.
 func TestSecretWithoutClientCertificatesIntegration(t *testing.T) {
 	t.Parallel()

@@ -150,6 +150,19 @@ func TestRemedyAddMemberIntegration(t *testing.T) {
 	}, threeListed, threeByHand, clusterShape{members: 3, passwords: true})
 }
 
+// The doctor advises to start a listed machine that is no member. Without data, that machine joins.
+func TestListedMachineJoinsIntegration(t *testing.T) {
+	inShapes(t, func(c *advisedCluster) {
+		m := c.Members[2]
+		c.moveAway(m)
+		c.changeMembers("holdfast member remove " + m.Name)
+		waitFor(c.t, "the advice to start the machine", func() bool {
+			return strings.Contains(c.script("holdfast doctor -w json || true"), "Otherwise start the member there")
+		})
+		c.start(m)
+	}, threeListed)
+}
+
 // changeMembers types a command that a cluster refuses until its members have been connected for some seconds.
 func (c *advisedCluster) changeMembers(line string) (printed string) {
 	c.t.Helper()
