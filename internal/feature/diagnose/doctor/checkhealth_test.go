@@ -1,6 +1,9 @@
 package doctor
 
-import "testing"
+import (
+	"strings"
+	"testing"
+)
 
 // TestHealthOfMembers checks what the doctor makes of the members' own view of their disks, links and latencies.
 func TestHealthOfMembers(t *testing.T) {
@@ -24,6 +27,11 @@ func TestHealthOfMembers(t *testing.T) {
 	}
 	expect(t, summary("", `holdfast_health_fault{fault="disk-full"} 1`).Findings, "member-disk-full",
 		"The disk of the member m2 has run out of space or inodes (its free space is unknown).")
+	// A member without keys may wait because another voter is down.
+	v := summary("", `holdfast_health_fault{fault="no-keys"} 1`).Verdict
+	if len(v.Steps) == 0 || !strings.Contains(v.Steps[0].Text, "start those that are down") {
+		t.Errorf("a member without keys: %+v", v)
+	}
 
 	const lost2, lost3 = `holdfast_peer_link_lost{To="2"} 1`, `holdfast_peer_link_lost{To="3"} 1`
 	expect(t, summary("", lost3, lost2).Findings, "link-cut", "The link between m2 and m3 does not work.")

@@ -143,8 +143,8 @@ const adviceMemberDiskFull = "Free space on the disk of its data directory and o
 	"If other members are down, start them. They can have a quorum without this member.\n" +
 	"If the disk cannot grow, see {manual}."
 
-const adviceSnapshotArrives = "Keep the other members running. The member serves again by itself when the snapshot " +
-	"has arrived. Then check again: \"holdfast status\"."
+const adviceSnapshotArrives = "Keep the other members running, and start those that are down. " +
+	"The member serves again by itself when the snapshot has arrived. Then check again: \"holdfast status\"."
 
 const adviceRoomToDelete = "A large deletion can stop the member {name} until you free {missing} on its disk, " +
 	"or enlarge it. If you cannot, delete only in small parts. See {manual}."
