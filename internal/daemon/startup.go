@@ -83,7 +83,7 @@ func (s *startup) describe() string {
 		if a.Of > 0 {
 			of = " of about " + mebibytes(a.Of)
 		}
-		return fmt.Sprintf("receiving a snapshot from member %v: %s%s so far", a.From, mebibytes(a.Bytes), of)
+		return doctor.ReceivesSnapshot + fmt.Sprintf("%v: %s%s so far", a.From, mebibytes(a.Bytes), of)
 	}
 	switch {
 	case status.Leader == 0:

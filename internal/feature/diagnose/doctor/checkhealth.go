@@ -72,7 +72,7 @@ func (f *facts) writesStall() bool {
 		m := f.member(uint64(id))
 		fault := m.metrics.fault
 		takesNoEntries := fault == health.LogStalled || fault == health.LoopStalled || fault.OfSpace()
-		return m.responded() && takesNoEntries || m.hearsay.lackingRoom != ""
+		return m.responded() && takesNoEntries || m.hearsay.needsSnapshot()
 	}
 	works := func(id ident.MemberID) bool { return f.isUp(id) && !stalls(id) }
 	voters := f.voters()

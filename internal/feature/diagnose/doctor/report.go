@@ -91,9 +91,18 @@ type hearsay struct {
 	silentFor   time.Duration // 0 if that is unknown
 }
 
-// WaitsForRoom precedes the cause when a starting member says that its disk cannot take the cluster's data. Such a
-// member has no report, so clients match this text, and it must not change.
-const WaitsForRoom = "waiting for disk space: "
+// A starting member has no report, so clients match these texts in what it waits for. They must not change.
+const (
+	// WaitsForRoom precedes the cause why the member's disk cannot take the cluster's data.
+	WaitsForRoom = "waiting for disk space: "
+	// ReceivesSnapshot precedes the sender and the progress of a snapshot.
+	ReceivesSnapshot = "receiving a snapshot from member "
+)
+
+// needsSnapshot reports whether the member starts, and waits for a snapshot or for the room for one.
+func (h hearsay) needsSnapshot() bool {
+	return h.lackingRoom != "" || strings.Contains(h.cause, ReceivesSnapshot)
+}
 
 // readHearsay reads a report, which may be nil.
 func readHearsay(r *holdfastpb.MemberReport) hearsay {

@@ -163,6 +163,7 @@ func TestVerdictOfOverview(t *testing.T) {
 			o.Members[1].Details.Certificates = []*holdfastpb.MemberCertificate{{Peer: peer, NotAfter: time.Now().Add(left).Unix(), Renews: renews}}
 		}
 	}
+	const receiving = "this member is still starting: receiving a snapshot from member 1: 1.2 MiB so far" // as in 0.7.0
 	for name, x := range map[string]struct {
 		change      func(*overview)
 		health      Health
@@ -188,6 +189,15 @@ func TestVerdictOfOverview(t *testing.T) {
 			lose(o, 2)
 			o.Members[1].Connected, o.Members[1].Error = true, WaitsForRoom+"5 free"
 		}, Unavailable, "If other members are down, start them", "when the stall ends"},
+		"a starting member receives a snapshot": {func(o *overview) {
+			lose(o, 1)
+			o.Members[1].Connected, o.Members[1].Error = true, receiving
+		}, Warnings, "All 3", "nothing can be written"},
+		"writes wait for the snapshot of a starting member": {func(o *overview) {
+			lose(o, 1)
+			lose(o, 2)
+			o.Members[1].Connected, o.Members[1].Error = true, receiving
+		}, Unavailable, "nothing can be written", "has a quorum"},
 		"a learner that catches up": {func(o *overview) {
 			s := statusOf(o.Members[1])
 			s.IsLearner = true
