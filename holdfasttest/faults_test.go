@@ -11,8 +11,10 @@ import (
 	"testing/synctest"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -199,6 +201,26 @@ func TestStartInVirtualTime(t *testing.T) {
 		})
 		if a, b := holdfasttest.Start(t), holdfasttest.Start(t); a.Endpoint == b.Endpoint {
 			t.Errorf("both members are at %s", a.Endpoint)
+		}
+	})
+}
+
+// A stream that a fault breaks before its first byte ends like any other. If gRPC repeated it instead, the next use of
+// the stream would stop the clock.
+func TestFaultEndsNewStream(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		client := holdfasttest.Start(t).NewClient()
+		leases := pb.NewLeaseClient(client.ActiveConnection())
+		for round := range 50 {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			stream := must(leases.LeaseKeepAlive(ctx, grpc.WaitForReady(true)))
+			client.Isolate()
+			_, err := stream.Recv()
+			cancel()
+			if status.Code(err) != codes.Unavailable {
+				t.Fatalf("in round %d the stream ends with %v, want a broken connection", round, err)
+			}
+			client.Reconnect()
 		}
 	})
 }

@@ -19,6 +19,7 @@ import (
 	"holdfast/internal/feature/diagnose/doctor"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/testkit/membertest"
+	"holdfast/internal/testkit/virtualtime/clientwatch"
 )
 
 // For so many days the archive (by default) and the backups (as in install.md) are kept.
@@ -39,7 +40,7 @@ var completions map[*pflag.Flag]cobra.CompletionFunc
 
 // connectCommands makes commands use the network of the test. No other test of the package uses gRPC.
 func connectCommands(t *testing.T) {
-	everyDial = []grpc.DialOption{membertest.DialOption(t)}
+	everyDial = []grpc.DialOption{membertest.DialOption(t), clientwatch.DialOption()}
 	t.Cleanup(func() { everyDial = nil })
 }
 

@@ -1,4 +1,5 @@
-// Package clientwatch lets virtual time pass while a watch of clientv3 is open. Import it for that effect.
+// Package clientwatch lets virtual time pass while clientv3 watches keys or keeps leases alive. Import it, and give each
+// client DialOption.
 package clientwatch
 
 import (
