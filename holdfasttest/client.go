@@ -12,8 +12,6 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
-
-	"holdfast/internal/testkit/virtualtime/clientwatch"
 )
 
 // Client is a client with faults of its own, which other clients do not notice. It stands for the machine on which
@@ -72,7 +70,7 @@ func (c *Client) Config() clientv3.Config {
 			}),
 			// A chained interceptor runs inside that of clientv3, which therefore retries as after a real loss.
 			grpc.WithChainUnaryInterceptor(c.loseResponse),
-			clientwatch.DialOption(),
+			grpc.WithChainStreamInterceptor(openStream),
 		},
 	}
 }

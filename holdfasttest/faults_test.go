@@ -224,3 +224,30 @@ func TestFaultEndsNewStream(t *testing.T) {
 		}
 	})
 }
+
+// An isolated member refuses a watch, and the client repeats it at its other endpoint without a login between.
+func TestWatchLeavesIsolatedMember(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cluster := t.Context(), holdfasttest.StartCluster(t)
+		must(cluster.Client.UserAdd(ctx, "root", "secret"))
+		must(cluster.Client.UserGrantRole(ctx, "root", "root"))
+		must(cluster.Client.AuthEnable(ctx))
+		config := cluster.NewClient().Config()
+		config.Endpoints, config.Username, config.Password = config.Endpoints[:2], "root", "secret"
+		client := must(clientv3.New(config))
+		defer client.Close()
+		cluster.Members[0].Isolate()
+		time.Sleep(10 * time.Second)
+
+		revision := must(client.Put(ctx, "key", "")).Header.Revision
+		for i := range 10 {
+			limited, cancel := context.WithTimeout(ctx, 3*time.Second)
+			response := <-client.Watch(limited, "key", clientv3.WithRev(revision))
+			cancel()
+			if len(response.Events) != 1 {
+				t.Fatalf("watch %d gets %+v", i, response)
+			}
+			time.Sleep(time.Second) // so that the next watch opens a new stream
+		}
+	})
+}

@@ -11,6 +11,7 @@ import (
 	"holdfast/internal/daemon"
 	"holdfast/internal/testkit/memnet"
 	"holdfast/internal/testkit/virtualtime"
+	_ "holdfast/internal/testkit/virtualtime/clientwatch" // watches must not stop the clock
 )
 
 // The ports in memory lie below those that systems hand out as free. So a client that opens a real socket by mistake

@@ -18,7 +18,7 @@ import (
 
 	"holdfast/internal/testkit/memnet"
 	"holdfast/internal/testkit/servertest"
-	"holdfast/internal/testkit/virtualtime/clientwatch"
+	_ "holdfast/internal/testkit/virtualtime/clientwatch" // watches must not stop the clock
 )
 
 // Virtual is memnet.Virtual: it runs test in virtual time, with a network in memory.
@@ -58,12 +58,12 @@ func DialOption(t testing.TB) grpc.DialOption {
 }
 
 // Connect returns a client with the given settings on the network of the test, and closes it when the
-// test ends. It adds only what virtual time needs, so the client behaves as that of an application does.
+// test ends. It adds no other option, so the client behaves as that of an application does.
 func Connect(t testing.TB, c clientv3.Config) (*clientv3.Client, error) {
 	if c.Logger == nil {
 		c.Logger = zap.NewNop()
 	}
-	c.DialOptions = append([]grpc.DialOption{DialOption(t), clientwatch.DialOption()}, c.DialOptions...)
+	c.DialOptions = append([]grpc.DialOption{DialOption(t)}, c.DialOptions...)
 	client, err := clientv3.New(c)
 	if err == nil {
 		t.Cleanup(func() { _ = client.Close() })

@@ -19,7 +19,6 @@ import (
 	"holdfast/internal/feature/diagnose/doctor"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/testkit/membertest"
-	"holdfast/internal/testkit/virtualtime/clientwatch"
 )
 
 // For so many days the archive (by default) and the backups (as in install.md) are kept.
@@ -40,7 +39,7 @@ var completions map[*pflag.Flag]cobra.CompletionFunc
 
 // connectCommands makes commands use the network of the test. No other test of the package uses gRPC.
 func connectCommands(t *testing.T) {
-	everyDial = []grpc.DialOption{membertest.DialOption(t), clientwatch.DialOption()}
+	everyDial = []grpc.DialOption{membertest.DialOption(t)}
 	t.Cleanup(func() { everyDial = nil })
 }
 

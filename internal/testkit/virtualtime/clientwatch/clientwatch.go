@@ -1,5 +1,4 @@
-// Package clientwatch lets virtual time pass while clientv3 watches keys or keeps leases alive. Import it, and give each
-// client DialOption.
+// Package clientwatch lets virtual time pass while a watch of clientv3 is open. Import it for that effect.
 package clientwatch
 
 import (
