@@ -107,8 +107,9 @@ func TestEtcdHash(t *testing.T) {
 		var etcd etcdRecords
 		w.do((*Writer).KeepOrder)
 		for round := range 12 {
+			write := func() { etcd.add(w.do(func(wr *Writer) { randomChanges(r, wr) }).Events) }
 			for range 30 {
-				etcd.add(w.do(func(wr *Writer) { randomChanges(r, wr) }).Events)
+				write()
 			}
 			compare := func(when string) {
 				t.Helper()
@@ -131,9 +132,11 @@ func TestEtcdHash(t *testing.T) {
 			case 1:
 				w.prune(nil)
 			case 2:
-				if !w.rewrite(func() {}) {
-					w.deleteAll()
+				// Rewrite copies the order of the changes that arrive while it reads, and of those just before its pause.
+				if _, err := w.s.Rewrite(write, func() (func(), error) { write(); return func() {}, nil }); err != nil {
+					t.Fatal(err)
 				}
+				w.deleteAll()
 			}
 			compare("after deleting")
 			if round%4 == 3 {

@@ -3,7 +3,6 @@ package mvcc
 import (
 	"bytes"
 	"encoding/binary"
-	"errors"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -18,8 +17,8 @@ import (
 //
 //	'o' key 0x00 ^revision(8, big endian) 0x09 -> number of the change (4, big endian)
 //
-// A power cut can leave such a record without its version. It has no effect then. The version itself has the same key
-// with 'v' in place of 'o'.
+// The version itself has the same key with 'v' in place of 'o'. After a crash, releases up to 0.7.0 could leave such a
+// record without its version. It has no effect then, and Rewrite deletes it.
 
 // appendOrderKey appends the 'o' key of a version.
 func appendOrderKey(dst, key []byte, rev ident.Revision) []byte {
@@ -150,8 +149,9 @@ func (o *orderWalk) sub(key []byte, mod ident.Revision) (uint32, error) {
 
 func (o *orderWalk) close() { _ = o.it.Close() }
 
-// orderSearch finds the 'o' records of versions that a compaction deletes. Few versions have one, and deletions for the
-// others would slow down later readers. Unlike orderWalk, it never steps over the deletions of earlier compactions.
+// orderSearch finds the 'o' records of versions that a compaction deletes or copies. Few versions have one, and deletions
+// for the others would slow down later readers. Unlike orderWalk, it never steps over the deletions of earlier
+// compactions. It sees the versions that were published when it was opened.
 type orderSearch struct {
 	it   *pebble.Iterator
 	last ident.Revision // later versions have no record
@@ -179,50 +179,17 @@ func (o *orderSearch) find(version []byte, rev ident.Revision) ([]byte, error) {
 	return nil, o.it.Error()
 }
 
-func (o *orderSearch) close() { _ = o.it.Close() }
-
-// sweepBatch is how many 'o' records sweepOrder deletes at a time.
-const sweepBatch = 1000
-
-// sweepOrder deletes the records of sub revisions whose versions are gone, as they are after a range deletion of
-// versions. rest, if not nil, is called between batches and may block.
-func (s *Store) sweepOrder(rest func()) error {
-	it, err := s.db.NewIter(store.FamilyOptions(store.FamilyOrder))
+// copy adds to b the record that holds the sub revision of a version, if it has one. The arguments are those of find.
+func (o *orderSearch) copy(b *pebble.Batch, version []byte, rev ident.Revision) error {
+	record, err := o.find(version, rev)
+	if record == nil {
+		return err
+	}
+	sub, err := o.it.ValueAndErr()
 	if err != nil {
-		return store.WrapRead("read the order of changes", err)
+		return err
 	}
-	defer it.Close()
-	if !it.First() {
-		return store.WrapRead("read the order of changes", it.Error())
-	}
-	// This iterator is opened second: a version and its record are written in one batch, so it has
-	// the version of every record that the first one sees, unless the version was deleted.
-	versions, err := s.db.NewIter(store.FamilyOptions(store.FamilyVersion))
-	if err != nil {
-		return store.WrapRead("read versions of keys", err)
-	}
-	defer versions.Close()
-	b := s.db.NewBatch()
-	defer b.Close()
-	var key []byte
-	c := forwardSeeker{it: versions}
-	for n, ok := 1, true; ok; ok, n = it.Next(), n+1 {
-		key = toggleOrderKey(append(key[:0], it.Key()...))
-		if !c.seek(key) {
-			if err := errors.Join(versions.Error(), b.Delete(it.Key(), nil)); err != nil {
-				return store.WrapRead("delete the order of changes", err)
-			}
-		}
-		if n%sweepBatch != 0 {
-			continue
-		}
-		if err := store.Commit(b); err != nil {
-			return store.WrapRead("delete the order of changes", err)
-		}
-		b.Reset()
-		if rest != nil {
-			rest()
-		}
-	}
-	return store.WrapRead("delete the order of changes", errors.Join(it.Error(), store.Commit(b)))
+	return b.Set(record, sub, nil)
 }
+
+func (o *orderSearch) close() { _ = o.it.Close() }

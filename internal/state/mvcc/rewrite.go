@@ -26,18 +26,17 @@ const (
 // Rewrite does all the work of CompactStep at once, if the store is small and most of its versions
 // are to be deleted. Otherwise it returns false and has changed nothing.
 //
-// One batch deletes the whole family of versions and writes the remaining ones again. The cost
-// depends on what remains and not on what is deleted. That holds for Pebble as well, which drops
-// whole tables, and readers have no deletion marks to step over. Without Rewrite, the row compaction
-// takes 6 times as long, and a list after the compaction in the row versions 5 times the processor time.
+// One batch deletes all versions and 'o' records, and writes the remaining ones again. So a crash
+// leaves nothing behind. The cost depends on what remains and not on what is deleted. That holds for
+// Pebble as well, which drops whole tables, and readers have no deletion marks to step over. Without
+// Rewrite, the row compaction takes 6 times as long, and a list after the compaction in the row versions
+// 5 times the processor time.
 //
 // Readers do not wait. Rewrite calls pause to stop the applier, commits the batch, and calls resume
 // to let the applier continue. It belongs to the caller of CompactStep. rest is called while the
 // store is read. The error is a failure of the store or the error of pause.
 func (s *Store) Rewrite(rest func(), pause func() (resume func(), err error)) (done bool, err error) {
-	if done, err = s.rewrite(rest, pause); done && err == nil {
-		err = s.sweepOrder(rest)
-	} else if errors.Is(err, errBatchFull) {
+	if done, err = s.rewrite(rest, pause); errors.Is(err, errBatchFull) {
 		return false, nil
 	}
 	return done, err
@@ -61,7 +60,7 @@ func (s *Store) rewrite(rest func(), pause func() (resume func(), err error)) (d
 	}
 	r := rewriter{batch: s.db.NewBatch(), rest: rest, maxRows: s.Counts().Versions / 2, bytes: min(2*rewriteBytes, s.db.Free()/4)}
 	defer r.batch.Close()
-	if err := r.copy(view, target); err != nil {
+	if err := r.copy(s, view, target); err != nil {
 		return false, store.WrapRead("read the versions that stay after a compaction", err)
 	}
 	// Most of what was written meanwhile is added before the applier is stopped.
@@ -107,34 +106,50 @@ type rewriter struct {
 // errBatchFull ends a rewrite whose batch has reached a limit.
 var errBatchFull = errors.New("too many versions stay")
 
-// keep adds a version to the batch, or returns errBatchFull.
-func (r *rewriter) keep(key, value []byte) error {
+// keep adds the version of revision rev to the batch, with its 'o' record, or returns errBatchFull.
+func (r *rewriter) keep(order *orderSearch, key, value []byte, rev ident.Revision) error {
 	if r.rows++; r.rows >= r.maxRows || uint64(r.batch.Len()) >= r.bytes {
 		return errBatchFull
+	}
+	if err := order.copy(r.batch, key, rev); err != nil {
+		return err
 	}
 	return r.batch.Set(key, value, nil)
 }
 
-// copy starts the batch with a deletion of all versions, and adds those of v that remain after a compaction to target:
-// for each key all later versions, and the last one up to target unless it is a tombstone. It fails if they exceed
-// the limits of the batch.
-func (r *rewriter) copy(v *View, target ident.Revision) error {
-	lower, upper := bounds(allKeys)
-	if err := r.batch.DeleteRange(lower, upper, nil); err != nil {
+// copy starts the batch with a deletion of all versions and 'o' records, and adds those of v that remain after a
+// compaction to target: for each key all later versions, and the last one up to target unless it is a tombstone. It
+// fails if they exceed the limits of the batch.
+func (r *rewriter) copy(s *Store, v *View, target ident.Revision) error {
+	for _, family := range []byte{store.FamilyOrder, store.FamilyVersion} {
+		lower, upper := store.FamilyBounds(family)
+		if err := r.batch.DeleteRange(lower, upper, nil); err != nil {
+			return err
+		}
+	}
+	// The search reads a later state than v. That is safe, because only the caller deletes the records of v.
+	order, err := s.newOrderSearch()
+	if err != nil {
 		return err
 	}
-	return walkVersions(context.Background(), v.snapshot, allKeys, v.revision, target, func(_ []byte, _ ident.Revision, at storeCursor) error {
+	defer order.close()
+	return walkVersions(context.Background(), v.snapshot, allKeys, v.revision, target, func(_ []byte, mod ident.Revision, at storeCursor) error {
 		if r.rows%rewriteSteps == rewriteSteps-1 && r.rest != nil {
 			r.rest()
 		}
 		row, err := at.ValueAndErr()
-		return cmp.Or(err, r.keep(at.Key(), row))
+		return cmp.Or(err, r.keep(order, at.Key(), row, mod))
 	})
 }
 
 // copyNewWrites adds the versions of the revisions in (after, to] to the batch, whose range deletion would otherwise
 // lose them. It finds them through the history. It fails if there are more than maxChanges, or the batch is full.
 func (r *rewriter) copyNewWrites(s *Store, after, to ident.Revision, maxChanges int64) error {
+	order, err := s.newOrderSearch()
+	if err != nil {
+		return err
+	}
+	defer order.close()
 	return walkChanges(context.Background(), s.db, after+1, to, func(c change) error {
 		if maxChanges--; maxChanges < 0 {
 			return errBatchFull
@@ -148,6 +163,6 @@ func (r *rewriter) copyNewWrites(s *Store, after, to ident.Revision, maxChanges 
 			return err
 		}
 		defer closer.Close()
-		return r.keep(key, row)
+		return r.keep(order, key, row, c.at.revision)
 	})
 }
