@@ -310,6 +310,36 @@ func testCompactionFreesAFullDisk(t *testing.T, seed int) {
 	m.checkValues()
 }
 
+// The changes of the compacted revision stay for watches, and a large deletion has many. On a full disk, the next
+// compaction frees them at once, although it deletes no version.
+func TestNextCompactionFreesADeletion(t *testing.T) {
+	membertest.Virtual(t, testNextCompactionFreesADeletion)
+}
+
+func testNextCompactionFreesADeletion(t *testing.T) {
+	const keys, keyBytes = 2000, 1000
+	m, noise, key := startTight(t), rand.NewChaCha8([32]byte{}), make([]byte, keyBytes)
+	for range keys {
+		_, _ = noise.Read(key) // never fails
+		_, err := m.client.Put(within(t), "long/"+string(key), "")
+		m.check(err)
+	}
+	deleted, err := m.client.Delete(within(t), "long/", clientv3.WithPrefix())
+	m.check(err)
+	_, err = m.client.Compact(within(t), deleted.Header.Revision, clientv3.WithCompactPhysical())
+	m.check(err)
+	m.fill(10, func(int) (key, noise, zeros int) { return 0, 10, 0 })
+	time.Sleep(time.Minute)
+	if before := m.compactWith(tightReserve * 3 / 4); before < keys*keyBytes {
+		t.Fatalf("the deletions take only %d bytes", before)
+	}
+	m.check(m.defragment())
+	if used := m.disk.used(); used > keys*keyBytes/2 { // Pebble's manifest and a little garbage stay
+		t.Errorf("after the defragmentation the store has %d bytes\n%s", used, m.describe())
+	}
+	m.checkValues()
+}
+
 // A member that has no room to free its garbage takes none, and fails a defragmentation. The room that "status" asks
 // for is enough, and the defragmentation then succeeds only when the space is free.
 func TestNoRoomToReclaim(t *testing.T) { membertest.Virtual(t, testNoRoomToReclaim) }

@@ -194,7 +194,7 @@ func (j *Jobs) deleteVersions() error {
 			err = clock.Sleep(j.ctx, j.c.Clock, minNoRoomPause)
 		case err != nil:
 		case done:
-			return nil
+			return j.kv.MeasureDropped()
 		default:
 			err = clock.Sleep(j.ctx, j.c.Clock, j.shorten(cmp.Or(j.c.SweepPause, defaultSweepPause)))
 		}

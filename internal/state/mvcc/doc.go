@@ -77,8 +77,9 @@
 //
 // Compaction: one goroutine of each member deletes what a compaction made invisible ("local
 // deleting"). It first offers the work to Rewrite and then to Prune, which do all of it at once
-// where that is cheaper. It then calls CompactStep until nothing is left. Rewrite pauses the
-// applier for a moment. Reclaim, which any goroutine may call, then frees the disk space.
+// where that is cheaper. It then calls CompactStep until nothing is left, and MeasureDropped.
+// Rewrite pauses the applier for a moment. Reclaim, which any goroutine may call, then frees the
+// disk space.
 //
 // Index of keys: another goroutine calls IndexKeys when NeedsIndexing reports true.
 //

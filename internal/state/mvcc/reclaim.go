@@ -107,6 +107,28 @@ func (s *Store) unmergedVersions() int64 {
 	return s.compaction.removed.Load() - s.compaction.removedAtMerge.Load()
 }
 
+// droppedHistory is the disk space of history records that are deleted and not merged yet. The sizes of deleted
+// versions do not tell it: the changes of a compacted revision outlive their versions, and a put of a new key replaces
+// no version.
+type droppedHistory struct {
+	measuredTo historyPos // belongs to the caller of CompactStep
+	bytes      atomic.Int64
+}
+
+// MeasureDropped measures the deleted history for Reclaim. The caller of CompactStep calls it after each sweep, also
+// after the first one, which may have had no work. It reads the indexes of some tables. The error is a failure of the
+// store.
+func (s *Store) MeasureDropped() error {
+	to := s.compaction.progress.dropped
+	if s.db.Manual() || to == s.dropped.measuredTo {
+		return nil
+	}
+	bytes, err := s.db.EstimateDiskUsage(historyPos{}.key(), to.key())
+	s.dropped.measuredTo = to
+	s.dropped.bytes.Store(int64(bytes))
+	return store.WrapRead("measure the deleted history", err)
+}
+
 // sweptBytes returns the size of all deleted versions. Only the difference between two results has a meaning.
 func (s *Store) sweptBytes() int64 {
 	return s.replaced.total(s.sweptRevision()) + s.compaction.removed.Load()*versionOverhead
@@ -121,7 +143,7 @@ func (s *Store) needsMerge() bool {
 	if s.unsweptVersions() > versions {
 		return false
 	}
-	if s.garbagePresses(garbage + versions*s.deletedOverhead()) {
+	if s.garbagePresses(max(garbage+versions*s.deletedOverhead(), s.dropped.bytes.Load())) {
 		return true
 	}
 	if garbage += versions * versionOverhead; garbage < store.MinGarbageBytes {
@@ -130,7 +152,7 @@ func (s *Store) needsMerge() bool {
 	return versions > c.Versions || garbage*garbageShare >= garbage+history+c.LiveBytes+c.Versions*versionOverhead
 }
 
-// garbagePresses reports whether the free disk space is too small to keep this many bytes of deleted versions.
+// garbagePresses reports whether the free disk space is too small to keep this many bytes of deleted records.
 func (s *Store) garbagePresses(garbage int64) bool {
 	size := s.db.Usage()
 	if s.replaced.guessed(s.sweptRevision()) {
@@ -147,10 +169,11 @@ func (s *Store) Reclaim(ctx context.Context) error { return s.reclaim(ctx, s.nee
 func (s *Store) reclaim(ctx context.Context, merge bool) (err error) {
 	if merge {
 		// Later deletions may miss the merge, so they stay counted.
-		swept, removed := s.sweptRevision(), s.compaction.removed.Load()
+		swept, removed, dropped := s.sweptRevision(), s.compaction.removed.Load(), s.dropped.bytes.Load()
 		if err = s.db.Merge(ctx); err == nil {
 			s.compaction.removedAtMerge.Store(removed)
 			s.replaced.freed(swept)
+			s.dropped.bytes.CompareAndSwap(dropped, 0)
 		} else if !errors.Is(err, store.ErrNoRoom) {
 			return err
 		}

@@ -97,6 +97,7 @@ type Store struct {
 	lastOrdered atomic.Int64
 	compaction  compactState
 	replaced    replacedBytes
+	dropped     droppedHistory
 	keyLength   meanLength // of the keys of recent changes
 	// totals is far from revision, so that counting does not share a cache line with it. Every read loads revision.
 	totals Totals
