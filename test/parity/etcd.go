@@ -4,13 +4,17 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
+	"os"
 	"path/filepath"
 	"syscall"
 	"time"
 
+	"go.uber.org/zap"
+	"go.uber.org/zap/zapcore"
 	"google.golang.org/grpc"
 
 	"go.etcd.io/etcd/server/v3/embed"
+	"go.etcd.io/etcd/server/v3/storage/datadir"
 
 	"holdfast/internal/testkit/launch"
 )
@@ -53,10 +57,17 @@ func (e *Etcd) start() error {
 	c.TickMs, c.ElectionMs = tickMilliseconds, electionMilliseconds
 	c.BcryptCost, c.AuthToken, c.AuthTokenTTL = bcryptCost, e.settings.authToken(), uint(e.settings.tokenTTL())
 	c.GRPCAdditionalServerOptions = []grpc.ServerOption{grpc.StaticStreamWindowSize(windowBytes), grpc.StaticConnWindowSize(windowBytes)}
-	c.LogLevel = "error"
-	c.LogOutputs = []string{filepath.Join(e.dir, "..", filepath.Base(e.dir)+".log")}
+	logger, err := e.openLog()
+	if err != nil {
+		return fmt.Errorf("start etcd: %w", err)
+	}
+	c.ZapLoggerBuilder = embed.NewZapLoggerBuilder(logger)
+	// Tests start child processes meanwhile. A child shares all open files of this process between its fork and its
+	// exec, so the locks and the addresses of a closed etcd can stay in use after Close has returned.
+	if err := awaitUnlockedWAL(e.dir); err != nil {
+		return fmt.Errorf("start etcd: %w", err)
+	}
 	server, err := embed.StartEtcd(c)
-	// etcd may release its addresses shortly after Close returns.
 	for tries := 0; errors.Is(err, syscall.EADDRINUSE) && tries < 100; tries++ {
 		time.Sleep(50 * time.Millisecond)
 		server, err = embed.StartEtcd(c)
@@ -78,6 +89,52 @@ func (e *Etcd) start() error {
 		return fmt.Errorf("start etcd: %w", err)
 	}
 	return nil
+}
+
+func (e *Etcd) logPath() string { return e.dir + ".log" }
+
+// openLog returns the logger for etcd's errors. A fatal error panics, because an exit would end all tests of the
+// package without a message.
+func (e *Etcd) openLog() (*zap.Logger, error) {
+	c := zap.NewProductionConfig()
+	c.Level = zap.NewAtomicLevelAt(zap.ErrorLevel)
+	c.OutputPaths = []string{e.logPath()}
+	c.EncoderConfig.EncodeTime = zapcore.RFC3339NanoTimeEncoder
+	return c.Build(zap.WithFatalHook(zapcore.WriteThenPanic))
+}
+
+// awaitUnlockedWAL waits until no file of the WAL in the data directory is locked. A locked one is fatal for etcd.
+func awaitUnlockedWAL(dir string) error {
+	paths, err := filepath.Glob(filepath.Join(datadir.ToWALDir(dir), "*.wal"))
+	if err != nil {
+		return err
+	}
+	for _, path := range paths {
+		if err := awaitUnlocked(path); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// awaitUnlocked only asks for the locks of the file, because a child process could share a lock that it takes.
+func awaitUnlocked(path string) error {
+	file, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = file.Close() }()
+	const limit = 30 * time.Second
+	for began := time.Now(); time.Since(began) < limit; time.Sleep(time.Millisecond) {
+		lock := syscall.Flock_t{Type: syscall.F_WRLCK}
+		if err := syscall.FcntlFlock(file.Fd(), syscall.F_GETLK, &lock); err != nil {
+			return fmt.Errorf("ask for the locks of %s: %w", path, err)
+		}
+		if lock.Type == syscall.F_UNLCK {
+			return nil
+		}
+	}
+	return fmt.Errorf("%s is still locked after %v", path, limit)
 }
 
 // Name implements System.
@@ -106,6 +163,4 @@ func (e *Etcd) Close() error {
 }
 
 // Diagnosis implements System.
-func (e *Etcd) Diagnosis() string {
-	return tail(filepath.Join(e.dir, "..", filepath.Base(e.dir)+".log"))
-}
+func (e *Etcd) Diagnosis() string { return tail(e.logPath()) }
