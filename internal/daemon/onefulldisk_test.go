@@ -144,20 +144,24 @@ func TestRoomForDeletionsYieldsToTheQuorum(t *testing.T) {
 	for _, absent := range []bool{false, true} {
 		membertest.RunVirtual(t, fmt.Sprint("absent=", absent), func(t *testing.T) {
 			const keys = 600 // their deletion takes 3 MB
-			c := startWithDisks(t, "--min-free-bytes=1MiB")
+			// The full member lacks more of this reserve than any store takes. So it never gives up its store for
+			// a smaller one, which would free no space on a gaugedDisk.
+			c := startWithDisks(t, "--min-free-bytes=8MiB")
 			leader, noise := c.Leader(), rand.NewChaCha8([32]byte{})
 			full, third, client := c.Others(leader)[0], c.Others(leader)[1], c.Client(leader)
-			setRoom(2_500_000, full)
 			for i := range keys / 50 {
-				if absent && i == 6 { // it has just become full
-					full.Kill()
+				if i == 6 {
+					setRoom(2_500_000, full)
+					if absent {
+						full.Kill()
+					}
 				}
 				if err := putKeys(t, client, noise, 2000, 0); err != nil {
 					t.Fatal(err)
 				}
 				time.Sleep(time.Second)
 			}
-			setRoom(6_500_000, leader, third)
+			setRoom(20_000_000, leader, third)
 			if !absent {
 				full.Kill()
 			}
