@@ -60,6 +60,7 @@ func (db *DB) Garbage() (Garbage, error) {
 		Obsolete: m.Table.ObsoleteSize + m.BlobFiles.ObsoleteSize,
 	}
 	db.monitor.disk.replaced.Store(g.Pinned + g.Obsolete)
+	db.monitor.disk.lastFloor.Store(0)
 	tables := db.garbage.tables.Load()
 	if tables == nil {
 		g.Wasteful = true // only FreeWaste can tell what the snapshots of an earlier process have left

@@ -21,6 +21,10 @@ var errMergeTooLarge = fmt.Errorf("%w for the tables of a merge", ErrNoRoom)
 type mergeState struct {
 	merges atomic.Int32  // number of merges that are running
 	floor  atomic.Uint64 // free bytes that these merges must leave; 0 until one of them writes
+	// lastFloor is the floor of the last merge, until DB.Garbage has measured the files that it has replaced. leaveFree
+	// does not know those files yet, so each of several merges in a row would take half of the rest. It is dropped when
+	// a merge is given up, because the disk may have become fuller. The pause after that leaves time for a measurement.
+	lastFloor atomic.Uint64
 	// unchecked is the input of a merge that balances levels, until it creates its first file. A file does not tell its
 	// merge, so this is set only for a merge that runs alone.
 	unchecked atomic.Uint64
@@ -73,7 +77,7 @@ func (r *diskSpace) mergeFS(fs vfs.FS, closing <-chan struct{}) (vfs.FS, error) 
 	}
 	// The first table of the running merges decides what they leave free.
 	if r.floor.Load() == 0 {
-		r.floor.CompareAndSwap(0, max(r.leaveFree(), 1))
+		r.floor.CompareAndSwap(0, max(r.leaveFree(), r.lastFloor.Load(), 1))
 	}
 	floor := r.floor.Load()
 	if bytes := r.unchecked.Swap(0); bytes > 0 && r.free() < bytes+floor {
@@ -95,6 +99,9 @@ func (r *diskSpace) mergeEnds(merge pebble.CompactionInfo) {
 	if givenUp {
 		r.refused.Store(true)
 		r.wanted.Store(bytes)
+		r.lastFloor.Store(0)
+	} else if floor := r.floor.Load(); floor > 0 { // otherwise it has written no file
+		r.lastFloor.Store(floor)
 	}
 	r.blocked.Store(givenUp && onlyLevel0)
 }

@@ -137,6 +137,37 @@ func TestMergeIsGivenUp(t *testing.T) {
 	}
 }
 
+// Beside a reader, merges free nothing. Many of them in a row leave as much room as the first one, although nobody
+// measures the replaced files in between (store.S6).
+func TestMergesInARowLeaveTheSameRoom(t *testing.T) {
+	disk := newSmallDisk(1 << 30)
+	db := filled(t, disk)
+	reader, err := db.NewIter(nil)
+	mustAll(t, err)
+	disk.size.Store(disk.used() + 4*int64(db.LevelBytes()))
+	mergeAt := func(record int) error {
+		mustAll(t, db.Delete(filledKey(record), pebble.NoSync))
+		return db.Compact(t.Context(), filledKey(record), filledKey(record+1), false)
+	}
+	record := 0
+	for ; err == nil && record < filledRecords; record += 10 {
+		err = mergeAt(record)
+	}
+	db.awaitCleaner()
+	if free := db.Free(); !errors.Is(err, ErrNoRoom) || free < db.LevelBytes()*7/8 { // the flushes take a little
+		t.Errorf("%d bytes are free, and the last merge says %v", free, err)
+	}
+
+	// What the merges have left is no lasting limit for a disk that has become fuller.
+	mustAll(t, reader.Close())
+	db.awaitCleaner()
+	mustAll(t, mergeAt(record))
+	db.awaitCleaner()
+	disk.size.Store(disk.used() + int64(db.LevelBytes()))
+	_, err = db.Garbage()
+	mustAll(t, err, mergeAt(record+10))
+}
+
 // Metrics may ask for the sizes of a store that is closed.
 func TestBytesAfterClose(t *testing.T) {
 	fs := vfs.NewMem()
