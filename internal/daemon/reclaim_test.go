@@ -275,7 +275,8 @@ func randomLoad(t *testing.T, seed, total int, random *rand.Rand) func(int) (key
 }
 
 // With about the reserve free, a compaction frees three quarters of the garbage that exceeds a sixteenth of the store.
-// That holds for any sizes and order of writes, and across restarts and power cuts. It never takes the whole reserve.
+// That holds for any sizes and order of writes, and across restarts and most power cuts. It never takes the whole
+// reserve. After the power cut of seed 39, the member needs more room, and asks for it as in TestNoRoomToReclaim.
 func TestCompactionFreesAFullDisk(t *testing.T) {
 	for seed := range *fullDiskSeeds {
 		if testing.Short() && seed > 0 {
