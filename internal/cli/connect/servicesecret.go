@@ -13,23 +13,25 @@ import (
 // serviceSettings are the files from which the packaged service takes its variables. The last one counts.
 var serviceSettings = []string{"/etc/holdfast/holdfast.env", "/etc/default/holdfast"}
 
-// serviceSecret returns the secret file of this machine's member, or "" if this user cannot learn it.
-func serviceSecret() string {
-	const variable = "HOLDFAST_SECRET_FILE"
-	if path := os.Getenv(variable); path != "" {
-		return path
+// ServiceSetting returns the value of a variable of this machine's member, or "" if this user cannot learn it.
+func ServiceSetting(variable string) string {
+	if value := os.Getenv(variable); value != "" {
+		return value
 	}
-	var path string
+	var last string
 	for _, file := range serviceSettings {
 		text, _ := os.ReadFile(file) // on most machines, and for most users, there is none
 		for line := range strings.Lines(string(text)) {
 			if value, ok := strings.CutPrefix(strings.TrimSpace(line), variable+"="); ok {
-				path = strings.Trim(value, `"'`)
+				last = strings.Trim(value, `"'`)
 			}
 		}
 	}
-	return path
+	return last
 }
+
+// serviceSecret returns the secret file of this machine's member, or "" if this user cannot learn it.
+func serviceSecret() string { return ServiceSetting("HOLDFAST_SECRET_FILE") }
 
 // useServiceSecret gives a client without TLS settings the secret of this machine's member, if an endpoint has a
 // certificate from that secret. A member may have a secret and serve its clients without TLS.
