@@ -162,6 +162,8 @@ type Config struct {
 	// SecretFile has the secret from which the member derives its authorities and certificates. Clients then need a
 	// certificate, unless Parse has read --client-cert-auth=false.
 	SecretFile string
+	// AllowAnonymous lets a member with a secret serve clients without a certificate while authentication is disabled.
+	AllowAnonymous bool
 	// TrustedCAFile, ClientCRLFile and ClientCertAllowedHostnames decide which client certificates are accepted.
 	TrustedCAFile, ClientCRLFile string
 	ClientCertAllowedHostnames   []string

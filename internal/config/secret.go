@@ -1,7 +1,9 @@
 package config
 
 import (
+	"net"
 	"net/url"
+	"slices"
 )
 
 // secureDefaults replaces http by https in the URLs that have their default, if there is a secret.
@@ -21,6 +23,17 @@ func (c *Config) secureDefaults() {
 	}
 }
 
+// HasAnonymousPort reports whether a client URL takes anonymous connections: with TLS but without a certificate, or
+// without TLS from other machines.
+func (c *Config) HasAnonymousPort() bool {
+	return slices.ContainsFunc(slices.Concat(c.ListenClientURLs, c.ListenClientHTTPURLs), func(u url.URL) bool {
+		if IsSecure(u) {
+			return !c.ClientCertificates()
+		}
+		return !isSocket(u) && u.Hostname() != "localhost" && !net.ParseIP(u.Hostname()).IsLoopback()
+	})
+}
+
 // checkSecret refuses settings with which members that have a secret would not trust each other.
 func (c *Config) checkSecret() error {
 	if c.SecretFile != "" && (c.PeerCertFile != "" || c.PeerClientCertFile != "") && c.PeerTrustedCAFile == "" {
@@ -36,7 +49,14 @@ func (c *Config) secretWarnings() (warnings []Warning) {
 		warnings = append(warnings, "--client-cert-user=uri is ignored: without --client-cert-auth, the certificates of --trusted-ca-file do not identify users.")
 	}
 	if c.SecretFile == "" {
+		if c.AllowAnonymous {
+			warnings = append(warnings, "--allow-anonymous is ignored without --secret-file.")
+		}
 		return warnings
+	}
+	if c.AllowAnonymous && !c.HasAnonymousPort() {
+		warnings = append(warnings, "--allow-anonymous is ignored: clients need a certificate at every URL with TLS, "+
+			"and other machines reach none without TLS. See --client-cert-auth.")
 	}
 	if len(c.ClientCertAllowedHostnames) > 0 {
 		warnings = append(warnings, "--client-cert-allowed-hostname does not apply to certificates from --secret-file.")

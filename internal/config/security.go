@@ -173,7 +173,10 @@ func (c *Config) securityWarnings() []Warning {
 		if c.CertFile != "" {
 			warn("Clients at %s do not use TLS, although --cert-file is set: write https:// (or unixs://) for TLS.", u.String())
 		}
-		if c.ClientCertificates() {
+		if c.SecretFile != "" && !c.AllowAnonymous {
+			warn("Clients at %s cannot show a certificate, because that URL does not use TLS. Those on other machines "+
+				"need a password, or --allow-anonymous.", u.String())
+		} else if c.ClientCertificates() {
 			warn("Clients at %s need no certificate, although certificates are required: that URL does not use TLS.", u.String())
 		}
 	}

@@ -169,7 +169,11 @@ func (c *Config) securitySettings() []Setting {
 		word(&c.ClientCertUser, "client-cert-user", "common-name").oneOf("common-name", "uri").own().
 			help("Which field of a client certificate is the user name. With uri, it is the certificate's URI, such as a SPIFFE ID, and the common name only if there is no URI."),
 		text(&c.SecretFile, "secret-file", "").own().
-			help("The cluster's secret, from \"holdfast secret new\". The member makes and renews its certificates from it. Default URLs then use TLS, and clients need a certificate unless --client-cert-auth=false is given. The file is read again when it changes."),
+			help("The cluster's secret, from \"holdfast secret new\". The member makes and renews its certificates from it. Default URLs then use TLS, and clients need a certificate. With --client-cert-auth=false, a password is enough once authentication is enabled. The file is read again when it changes."),
+		boolean(&c.AllowAnonymous, "allow-anonymous", "false").own().
+			help("With --secret-file, let anybody do everything while authentication is disabled, at URLs without "+
+				"TLS and with --client-cert-auth=false. Otherwise such clients are refused, unless they connect "+
+				"from the member's own machine without TLS."),
 		text(&c.TrustedCAFile, "trusted-ca-file", "").
 			help("The trusted CA certificates for clients (PEM). As in etcd, clients need a certificate as soon as this is set."),
 		text(&c.ClientCRLFile, "client-crl-file", "").

@@ -198,11 +198,11 @@ func (cs *certificates) describe() []string {
 	}
 	file := cmp.Or(cs.trustFile, cs.config.CertFile)
 	if file == "" {
-		need := `Clients need a certificate: "holdfast certificate issue NAME" makes one.`
-		if !cs.config.ClientCertificates() {
-			need = "Clients need no certificate."
+		lines := []string{fmt.Sprintf("TLS uses %s, which has %v.", cs.config.SecretFile, cs.client.Secrets())}
+		if cs.config.ClientCertificates() { // otherwise anonymousRule describes who gets in
+			lines = append(lines, `Clients need a certificate: "holdfast certificate issue NAME" makes one.`)
 		}
-		return []string{fmt.Sprintf("TLS uses %s, which has %v.", cs.config.SecretFile, cs.client.Secrets()), need}
+		return lines
 	}
 	lines := []string{fmt.Sprintf("TLS uses the certificate %s, valid until %s.",
 		file, cs.client.Certificate().NotAfter.UTC().Format(time.DateOnly))}

@@ -42,6 +42,7 @@ import (
 	"holdfast/internal/lib/metric"
 	"holdfast/internal/lib/shell"
 	"holdfast/internal/lib/tlsconf"
+	"holdfast/internal/state/machine"
 	"holdfast/internal/storage/datadir"
 	"holdfast/internal/storage/pinfs"
 )
@@ -103,6 +104,7 @@ type Member struct {
 	place       *place
 	rivals      *rivals
 	certs       *certificates
+	anonymous   *anonymousRule
 	sockets     *sockets
 	peerPorts   *peerPorts
 	clientPorts *clientPorts
@@ -222,6 +224,7 @@ func newMember(c Config, o Options) *Member {
 		config: &m.config, fs: m.fs, logger: m.logger, tasks: m.tasks,
 		life: cmp.Or(m.env.CertificateLife, time.Duration(m.config.SelfSignedCertValidity)*tlsconf.Year),
 	}
+	m.anonymous = &anonymousRule{config: &m.config, logger: m.logger}
 	m.sockets = &sockets{config: &m.config, env: m.env, mode: o.SocketMode, place: m.place, logger: m.logger}
 	m.peerPorts = &peerPorts{config: &m.config, sockets: m.sockets, certs: m.certs, logger: m.logger}
 	m.clientPorts = &clientPorts{
@@ -308,6 +311,7 @@ func (m *Member) openCore(ctx context.Context, o Options) (err error) {
 		Spilled:     m.env.Spilled,
 		Clock:       m.env.Clock,
 		Failed:      m.fail,
+		OnApplied:   []func(*machine.Pending){m.anonymous.onApplied},
 		Bootstrap:   func(dir *datadir.Dir) (wiring.Bootstrap, error) { return m.bootstrap(ctx, dir) },
 		Resume:      func(dir *datadir.Dir, d survey.Directory) (wiring.Bootstrap, error) { return m.enter(ctx, dir, d) },
 		Transport:   m.newTransport, AwaitKey: m.startup.awaitPlugin(ctx), Opened: m.useScratch, Canceled: ctx.Err,
@@ -323,6 +327,10 @@ func (m *Member) openCore(ctx context.Context, o Options) (err error) {
 	}
 	m.watchKeys()
 	m.node = m.core.Node()
+	authenticating := func() bool { return m.node.Auth().Snapshot().Enabled() }
+	if err := m.anonymous.open(m.core.Dir(), authenticating, m.tasks); err != nil {
+		return err
+	}
 	m.features.StartRecord(server.Version)
 	m.startup.setNode(m.node)
 	m.node.Peers.ExpectCalls(m.startup.describe, peerCalls...)
@@ -435,6 +443,8 @@ func (m *Member) serveClients() error {
 		MinLeaseTTL:    minLeaseTTL(c),
 		QuotaBytes:     quota,
 
+		RefuseAnonymous: m.anonymous.refusal(),
+
 		Snapshot: m.snapshots(),
 		CallPeer: m.callPeer,
 
@@ -445,6 +455,7 @@ func (m *Member) serveClients() error {
 	m.handlePeerCalls()
 	metric.Collect(m.registry, func(r metric.Report) { m.reportFacts(r, quota) })
 	metric.Collect(m.registry, m.certs.reportMetrics)
+	metric.Collect(m.registry, m.anonymous.reportMetrics)
 	if err := m.addHTTPHandlers(); err != nil {
 		return err
 	}
@@ -464,6 +475,7 @@ func (m *Member) Describe() []string {
 	}
 	lines = append(lines, m.describePeers()...)
 	lines = append(lines, m.certs.describe()...)
+	lines = append(lines, m.anonymous.describe()...)
 	return append(lines, m.describeConsole()...)
 }
 

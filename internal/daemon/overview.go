@@ -223,6 +223,7 @@ func (m *Member) fetchReport(ctx context.Context, id ident.MemberID, into *holdf
 func (m *Member) startCommand(_ context.Context, name string, peerURLs []string) (command string, files bool, err error) {
 	members := m.node.Replica.Machine().Members()
 	fresh := shell.Member{Name: name, PeerURLs: peerURLs, Certificates: m.config.ClientCertificates(), SecretFile: m.config.SecretFile}
+	fresh.Anonymous = m.config.AllowAnonymous
 	for _, one := range members {
 		fresh.Cluster = append(fresh.Cluster, &pb.Member{ID: uint64(one.ID), Name: one.Name, PeerURLs: one.PeerURLs, ClientURLs: one.ClientURLs})
 	}

@@ -407,7 +407,8 @@ func TestMoveToSecretIntegration(t *testing.T) {
 		t.Parallel()
 		c := newSecretCluster(t, 3)
 		old := c.startPlain()
-		c.roll(old, "http", withSecret, "--listen-client-urls=http://CLIENT,https://CLIENT", "--listen-peer-urls=http://PEER,https://PEER")
+		c.roll(old, "http", withSecret, "--allow-anonymous",
+			"--listen-client-urls=http://CLIENT,https://CLIENT", "--listen-peer-urls=http://PEER,https://PEER")
 		list, err := old.client.MemberList(servertest.Within(t))
 		if err != nil {
 			t.Fatal(err)
@@ -427,8 +428,8 @@ func TestMoveToSecretIntegration(t *testing.T) {
 		c := newSecretCluster(t, 3)
 		c.start("https", "--auto-tls", "--peer-auto-tls")
 		l := c.load(c.connect(clientv3.SecureConfig{InsecureSkipVerify: true}))
-		c.roll(l, "https", withSecret, "--client-cert-auth=false", "--auto-tls", "--peer-auto-tls")
-		c.roll(l, "https", withSecret, "--client-cert-auth=false")
+		c.roll(l, "https", withSecret, "--client-cert-auth=false", "--allow-anonymous", "--auto-tls", "--peer-auto-tls")
+		c.roll(l, "https", withSecret, "--client-cert-auth=false", "--allow-anonymous")
 		c.must("secret", "status")
 	})
 }

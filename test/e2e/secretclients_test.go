@@ -166,7 +166,7 @@ func TestDifferentRevocationsIntegration(t *testing.T) {
 func TestSecretWithoutClientCertificatesIntegration(t *testing.T) {
 	t.Parallel()
 	c := newSecretCluster(t, 1)
-	c.start("https", withSecret, "--client-cert-auth=false")
+	c.start("https", withSecret, "--client-cert-auth=false", "--allow-anonymous")
 	bare := c.connect(clientv3.SecureConfig{Cacert: c.issue("app", "app").Cacert})
 	if _, err := bare.Put(servertest.Within(t), "k", "v"); err != nil {
 		t.Fatal(err)

@@ -64,7 +64,7 @@ func install(t *testing.T, m manual, lastRelease bool) *walk {
 		}
 	}
 	w.paste(w.members[0], "enable-authentication", nil)
-	// Tenants have passwords and no certificates. No restart may come before authentication is enabled.
+	// Tenants have passwords and no certificates.
 	for _, machine := range w.members {
 		w.shell(machine, "echo HOLDFAST_CLIENT_CERT_AUTH=false >> /etc/default/holdfast")
 	}

@@ -51,6 +51,10 @@ type Options struct {
 	Audit      Audit
 	LeaseKeys  auth.AttachedKeys
 	LeaseOwner func(ident.LeaseID) string // "" for a lease that has none or does not exist
+
+	// RefuseAnonymous reports whether anonymous callers get ErrAnonymous while authentication is disabled. It must be
+	// cheap, and never change from true to false. nil admits them.
+	RefuseAnonymous func() bool
 }
 
 // Control identifies and authorises the callers of one member. All methods may be called from any goroutine.

@@ -50,7 +50,10 @@ func freshnessOf(request any) Freshness {
 }
 
 // denials are the errors that a login or a change of users or roles can end.
-var denials = []error{auth.ErrInvalidToken, auth.ErrUserEmpty, auth.ErrUserNotFound, auth.ErrOldRevision, auth.ErrPermissionDenied}
+var denials = []error{
+	auth.ErrInvalidToken, auth.ErrUserEmpty, auth.ErrUserNotFound, auth.ErrOldRevision, auth.ErrPermissionDenied,
+	ErrAnonymous,
+}
 
 // confirmDenial returns the result of check. After a denial, it lets the member catch up and checks once more.
 func (c *Control) confirmDenial(ctx context.Context, f Freshness, check func() (Caller, error)) (Caller, error) {

@@ -28,7 +28,7 @@ type Caller struct {
 // Identify resolves the identity of the caller, and is the only function that does so. A Login or a
 // token takes precedence, and a wrong one is refused even if the caller has a valid certificate.
 // Without a token, the connection's verified certificate counts, as far as Options.Naming
-// says so. With authentication disabled, the identity has no name.
+// says so. With authentication disabled, the identity has no name, and an anonymous caller may get ErrAnonymous.
 func (c *Control) Identify(ctx context.Context) (Caller, error) {
 	return c.identifyAmong(ctx, c.node.Auth().Snapshot())
 }
@@ -37,6 +37,9 @@ func (c *Control) Identify(ctx context.Context) (Caller, error) {
 // token, else by its certificate. With none of these, or with authentication disabled, the caller has no name. In a
 // call with a permit, a token that was accepted once stands for its user from then on.
 func (c *Control) identifyAmong(ctx context.Context, users *auth.Snapshot) (Caller, error) {
+	if c.refusesAmong(ctx, users) {
+		return Caller{}, ErrAnonymous
+	}
 	if !users.Enabled() {
 		return Caller{Users: users}, nil
 	}
@@ -248,10 +251,17 @@ func (c *Control) IdentifyFor(ctx context.Context, p Policy) (Caller, error) {
 // which ends the call when the right is lost.
 func (c *Control) CheckPolicy(ctx context.Context, p Policy, f Freshness) error {
 	switch p {
-	case Public, ByRequest:
+	case Public:
 		return nil
 	case Denied:
 		return rpcerror.Status(auth.ErrPermissionDenied)
+	}
+	// This comes before every handler, because some do not look at their caller while authentication is disabled.
+	if err := c.checkAnonymous(ctx, f); err != nil {
+		return rpcerror.Status(err)
+	}
+	if p == ByRequest {
+		return nil
 	}
 	who, err := c.confirmDenial(ctx, f, func() (Caller, error) { return c.IdentifyFor(ctx, p) })
 	if err != nil {

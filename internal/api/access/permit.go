@@ -21,6 +21,7 @@ import (
 //   - A token identifies the user once. The call then depends on the user and the password, so the token may expire.
 //   - CheckPolicy, Authorise and ReadableSpans record what they have allowed. The permit is lost when the user is
 //     deleted, gets a new password, or loses one of those rights.
+//   - The permit of an anonymous caller is lost when authentication is disabled, if the member refuses such callers.
 //
 // Only JudgeByKey changes that rule.
 type Permit struct {
@@ -36,6 +37,7 @@ type Permit struct {
 
 	mu struct {
 		sync.Mutex
+		admitted bool           // the caller has passed checkAnonymous
 		used     bool           // something has been allowed
 		known    bool           // the caller has been identified as an existing user
 		admin    bool           // the root role was required
@@ -139,6 +141,9 @@ func (p *Permit) CheckKeys(keys iter.Seq[[]byte]) error {
 // check is Check for a caller that holds mu.
 func (p *Permit) check() error {
 	users := p.c.node.Auth().Snapshot()
+	if p.mu.lost == nil && (p.mu.admitted || p.mu.used) && p.c.refusesAmong(p.ctx, users) {
+		return p.lose(ErrAnonymous)
+	}
 	if p.mu.lost != nil || !p.mu.used || p.mu.checked == users {
 		return p.mu.lost
 	}
@@ -160,6 +165,14 @@ func (p *Permit) check() error {
 		return p.lose(err)
 	}
 	return nil
+}
+
+// admit records that the caller has passed checkAnonymous. Authentication may have been disabled since, so it checks.
+func (p *Permit) admit() error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.mu.admitted = true
+	return p.check()
 }
 
 // lose ends the call because of a denial, and returns its gRPC status. The caller holds mu.

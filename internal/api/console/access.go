@@ -9,6 +9,10 @@ import (
 	"path"
 	"slices"
 	"strings"
+
+	"google.golang.org/grpc/status"
+
+	"holdfast/internal/api/access"
 )
 
 // Who may use the console:
@@ -17,6 +21,8 @@ import (
 //	on               required or not       a user, by password or certificate; a password needs TLS or the member's own machine
 //	off              required              whoever has shown one
 //	off              not required          browsers on the member's own machine, and whoever has shown one from the secret
+//
+// In the last row, a browser that the API refuses as anonymous gets at most the manual.
 //
 // A request comes from the member's own machine if the address that it has reached, the one that it
 // comes from and the host that it names are all loopback ones, and no proxy has passed it on.
@@ -49,8 +55,10 @@ func (c *Console) checkRequest(r *http.Request) *httpError {
 // isLinkTarget reports whether links on other sites, such as a pager's, may lead to a path. That is safe for the first
 // page and the manual, because they are fixed files without any of the cluster's data.
 func isLinkTarget(name string) bool {
-	return name == "/" || strings.HasPrefix(path.Clean(name)+"/", manualPath)
+	return name == "/" || isManual(name)
 }
+
+func isManual(name string) bool { return strings.HasPrefix(path.Clean(name)+"/", manualPath) }
 
 // checkAccess returns an error if this connection may not use the console, even with a password.
 func (c *Console) checkAccess(r *http.Request) *httpError {
@@ -66,6 +74,9 @@ func (c *Console) checkAccess(r *http.Request) *httpError {
 	case c.config.Certificates:
 		return &httpError{http.StatusForbidden, "This cluster asks its clients for certificates, and the browser has shown none. " +
 			"Run \"holdfast console\", or import a client certificate into the browser and open the console at an https:// address."}
+	case !isManual(r.URL.Path) && c.config.Server.Access.RefusesAnonymous(c.config.Gateway.WithPeer(r).Context()):
+		return &httpError{http.StatusForbidden, "Run \"holdfast console\", because " +
+			status.Convert(access.ErrAnonymous).Message() + "."}
 	case isLocalRequest(r):
 		return nil
 	}

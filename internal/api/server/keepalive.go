@@ -65,7 +65,7 @@ func (k *keepAliveCall) serve(request []byte, mayWait bool) error {
 	if err != nil {
 		return rpcerror.Malformed(err)
 	}
-	if k.s.node.Auth().Snapshot().Enabled() {
+	if k.s.node.Auth().Snapshot().Enabled() || k.s.Access.RefusesAnonymous(k.ctx) {
 		if k.s.mayLackOwner(id) {
 			if !mayWait {
 				return machine.ErrLeaseNotFound // Receive tries again on a goroutine that may wait

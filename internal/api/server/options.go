@@ -65,6 +65,8 @@ type Options struct {
 	Tokens access.Tokens  // which tokens callers get; default simple tokens
 	Naming tlsconf.Naming // how a client's verified certificate identifies its user
 
+	RefuseAnonymous func() bool // see access.Options
+
 	Secured func(*tls.Conn)                // called after the TLS handshake of each client; may be nil
 	Refused func(from net.Addr, err error) // called after each one that has failed; may be nil
 

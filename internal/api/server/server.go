@@ -189,6 +189,7 @@ func New(n Node, o Options) *Server {
 	s.Access = access.New(n, access.Options{
 		Tokens: o.Tokens, Naming: o.Naming, BcryptCost: int(o.Settings.BcryptCost),
 		Logger: o.Logger, Audit: o.Audit, LeaseKeys: s.leaseKeys, LeaseOwner: s.leaseOwner,
+		RefuseAnonymous: o.RefuseAnonymous,
 	})
 	s.grpcHealth.verdict = s.Verdict
 	s.requestMemory = requestmem.NewBudget(max(o.Settings.MaxPendingBytes, minRequests*int64(o.Settings.MaxRequestBytes+ports.OverheadBytes)))
@@ -235,7 +236,7 @@ func (s *Server) Register(r grpc.ServiceRegistrar) {
 			own.HandleDirect(m.full, m.direct(s, m))
 		case ok && m.open != nil:
 			own.HandleStream(m.full, func(call *grpcserver.Call) grpcserver.StreamHandler {
-				if s.turnsAway() {
+				if s.turnsAway() || s.Access.RefusesAnonymous(call.Context()) {
 					return nil // a refusal waits, which only the ordinary handler may do
 				}
 				return s.openEventStream(call.Context(), m, call, nil)

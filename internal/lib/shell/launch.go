@@ -32,6 +32,7 @@ type Member struct {
 	Cluster      []*etcdserverpb.Member // all members, this one too
 	Certificates bool                   // clients need certificates
 	SecretFile   string                 // replaces the files of certificates
+	Anonymous    bool                   // the members have --allow-anonymous
 }
 
 // Command returns the command that starts the member, in several lines. files reports whether it
@@ -62,6 +63,9 @@ func (m *Member) Command() (line string, files bool) {
 		words := []string{"--secret-file=" + m.SecretFile}
 		if !m.Certificates {
 			words = append(words, "--client-cert-auth=false")
+		}
+		if m.Anonymous {
+			words = append(words, "--allow-anonymous")
 		}
 		lines = append(lines, words)
 	} else if slices.ContainsFunc(peers, func(u url.URL) bool { return u.Scheme == "https" }) {

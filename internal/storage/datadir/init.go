@@ -65,6 +65,9 @@ func (d *Dir) Init(id ident.Identity, name string, makeBoth func(logDir, storeDi
 	if err := makeBoth(d.LogDir(), d.join(first)); err != nil {
 		return fmt.Errorf("make log and store in %s: %w", d.path, err)
 	}
+	if err := d.SetNoAnonymous(); err != nil {
+		return err
+	}
 	// Writing STORE syncs the directory, and so the names of the log and the store, before FORMAT can exist.
 	if err := d.writeSealed(storeName, encodeStore(first)); err != nil {
 		return err
@@ -107,7 +110,7 @@ func (d *Dir) removeUnfinishedInit() error {
 	if err := d.removeOldKey(); err != nil { // INITIALISING does not name KEYS: older programs would refuse that
 		return err
 	}
-	return d.removeMark(initialisingName)
+	return d.removeMarks(noAnonymousName, initialisingName) // nor does it name NOANONYMOUS
 }
 
 // removeMark removes a file of the data directory durably.

@@ -53,6 +53,7 @@ var markers = []marker{
 	{newClusterName, removedBeforeInit},
 	{walDirName, removedBeforeInit | needed},
 	{restoredName, removedBeforeInit},
+	{noAnonymousName, needed},
 	{recoveringName, removedBeforeInit},
 	{recoveredName, removedBeforeInit},
 	{ReplacedName, removedBeforeInit},

@@ -154,7 +154,7 @@ func (f *facts) checkAddresses(r *findingList) {
 
 // checkAuthRequired reports the endpoints of a member that other machines can use without authentication.
 func checkAuthRequired(r *findingList, m *member) {
-	if !m.authEnabled.no() || m.requiresCertificate() {
+	if !m.authEnabled.no() || m.requiresCertificate() || m.metrics.anonymous == "refused" {
 		return
 	}
 	if !m.address.isLoopback() {

@@ -388,6 +388,11 @@ var siteConditions = []condition{
 
 // secretConditions are about the cluster's secret and the certificates of clients.
 var secretConditions = []condition{
+	{"open-despite-secret", Error,
+		"The member at {endpoint} has a secret, but lets anybody do everything, because its data directory is from " +
+			"an earlier release. The next replacement or restore closes it to clients without a certificate.",
+		onlyTheManual,
+		hidesAtMember("no-authentication")},
 	{"secret-readable", Warning,
 		"Every user on the machine of {endpoint} may read the secret file, and so act as a member or as root.",
 		onlyTheManual, nil},

@@ -76,6 +76,7 @@ type metrics struct {
 
 	secret                         *tlsconf.Summary // nil if it tells none
 	certificateOptional            bool             // a member with a secret asks for one in any case
+	anonymous                      string           // what a member with a secret does with anonymous clients, or ""
 	secretReadable, keyUsageLacked tristate
 	oldClients                     []string         // with certificates from the old one of two secrets
 	certificateEnds, clientEnds    map[string]int64 // by use, and by client
@@ -182,6 +183,7 @@ func readMetrics(s samples) metrics {
 		followLag:       s.duration("holdfast_follow_lag_seconds"),
 
 		secretReadable:  s.flag("holdfast_secret_readable_by_all"),
+		anonymous:       cmp.Or(s.values("holdfast_secret_anonymous_clients", "treatment")...),
 		keyUsageLacked:  s.flag("holdfast_peer_certificate_lacks_key_usage"),
 		oldClients:      s.values("holdfast_secret_old_client", "client"),
 		certificateEnds: s.byLabel("holdfast_member_certificate_end_seconds", "use"),

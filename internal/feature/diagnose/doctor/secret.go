@@ -11,10 +11,14 @@ import (
 	"holdfast/internal/lib/tlsconf"
 )
 
-// checkOwnSecret reports a secret file that is exposed, and client certificates that end soon.
+// checkOwnSecret reports a secret file that is exposed, a secret that keeps nobody out, and client certificates that
+// end soon.
 func (f *facts) checkOwnSecret(r *findingList, m *member) {
 	if m.metrics.secretReadable.yes() {
 		r.add("secret-readable", m)
+	}
+	if m.metrics.anonymous == "inherited" {
+		r.add("open-despite-secret", m)
 	}
 	for _, client := range slices.Sorted(maps.Keys(m.metrics.clientEnds)) {
 		if end := time.Unix(m.metrics.clientEnds[client], 0); end.Sub(f.now) < f.limits.Certificate {

@@ -8,7 +8,7 @@ var (
 		needs: []need{{"the members have --secret-file and no --trusted-ca-file",
 			func(s Shape) Fact { return s.OnlySecret }}},
 		goal:  "admit clients without a certificate",
-		cost:  "Anybody who reaches the port can then try passwords, and may do everything while authentication is off.",
+		cost:  "Anybody who reaches the port can then try passwords.",
 		steps: "Restart one member at a time with --client-cert-auth=false.",
 	}
 	SwitchSecret = &Remedy{
