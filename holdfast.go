@@ -67,6 +67,7 @@ type Member struct{ daemon *daemon.Member }
 // empty. It returns when the member serves clients. Canceling ctx later does not affect the member.
 // If the member fails or ctx ends, Start returns within six seconds; see ErrStillOpen.
 // Start refuses the settings that the binary refuses as unsafe, such as ClientCertAuth without a CA.
+// As in etcd, and unlike "holdfast serve", a majority of InitialCluster is enough to found a new cluster.
 func Start(ctx context.Context, c Config, o Options) (*Member, error) {
 	if err := c.CheckSafety(); err != nil {
 		return nil, err

@@ -330,7 +330,8 @@ type Config struct {
 
 	sources      map[string]Source
 	legacy       legacyValues
-	peersDerived bool // whether Derive has set the peer URLs
+	lost         []lostProtection // see CheckFounding
+	peersDerived bool             // whether Derive has set the peer URLs
 }
 
 // defaultSlowRequest is etcd's duration if its flag is 0.

@@ -70,7 +70,8 @@ A setting takes its value from the first of these places that has one:
 
 Unknown flags are refused. Unknown environment variables that begin with ` + "`HOLDFAST_` or `ETCD_`" + `
 cause a warning, unless Kubernetes made them for a service of that name. An empty variable counts as
-absent.
+absent. If an unknown ` + "`HOLDFAST_`" + ` variable resembles the name of the secret or a key, and that
+setting is missing, the member does not bootstrap a new cluster.
 
 A line break at the end of a value is ignored with a warning, because files that were saved on
 Windows leave a carriage return there. Other control characters are refused.
@@ -82,8 +83,9 @@ is a number of seconds, as in etcd, or a duration.
 ### The configuration file
 
 With ` + "`--config-file` (or `HOLDFAST_CONFIG_FILE`, `ETCD_CONFIG_FILE`" + `) all settings come from a YAML
-file. Other flags and the environment are then ignored with a warning. The keys are the names of the
-flags:
+file. Other flags and the environment are then ignored with a warning. If they give the secret, an
+encryption key or a recovery key and the file does not, the member does not bootstrap a new cluster.
+The keys are the names of the flags:
 
     name: alpha
     data-dir: /var/lib/holdfast

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 
@@ -37,7 +38,7 @@ func unknownVariable(variable string) Warning {
 	if why := removedSettings[name]; why != "" {
 		return Warning(fmt.Sprintf("The environment variable %s is ignored; etcd 3.7 refuses its setting too: %s.", variable, why))
 	}
-	if near := nearest(name); near != "" {
+	if near := cmp.Or(nearest(name), protectionNear(variable)); near != "" {
 		s, _ := lookup(near)
 		return Warning(fmt.Sprintf("The environment variable %s is ignored: it matches no setting; did you mean %s?",
 			variable, s.Environment()[0]))

@@ -102,6 +102,7 @@ func Parse(program string, args, environ []string, readFile func(path string) ([
 	}
 	env, warnings := scanEnvironment(environ, flags)
 	values := merge(flags, env)
+	c.lost = misspeltProtections(environ)
 
 	path := values["config-file"]
 	if path.text != "" {
@@ -117,6 +118,7 @@ func Parse(program string, args, environ []string, readFile func(path string) ([
 			warnings = append(warnings, Warning(fmt.Sprintf("The settings come from the file %s; these are ignored: %s.",
 				path.text, strings.Join(ignored, ", "))))
 		}
+		c.lost = append(overriddenProtections(values, path.text), c.lost...)
 		var more []Warning
 		values, more, err = readSettings(path.text, readFile, program == etcdProgram)
 		warnings = append(warnings, more...)

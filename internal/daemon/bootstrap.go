@@ -85,15 +85,13 @@ func (m *Member) bootstrap(ctx context.Context, dir *datadir.Dir) (b wiring.Boot
 		b.Members, b.Join.Cluster, b.Join.Member = nil, ident.ClusterID(s.Cluster), ident.MemberID(s.Member)
 		return b, err
 	}
-	answers := survey.Ask(ctx, s.Network, d, s.Settings)
-	if ctx.Err() != nil { // a survey that was cut short has seen nothing
-		return b, fmt.Errorf("start: %w", context.Cause(ctx))
-	}
-	b.Token = m.chooseClusterToken(answers, b.Token, b.Members)
-	if s.Cluster, s.Member, err = identityOf(b.Token, b.Members, c.Name); err != nil {
+	if err := m.checkFounding(&s.Settings); err != nil {
 		return b, err
 	}
-	v, err := s.Judge(d, answers)
+	// With --follow this lasts while the member waits for the copier, which may not have seen it yet.
+	defer m.announceEmpty(s, b.Members)()
+	var v survey.Verdict
+	b.Token, v, err = m.awaitFounders(ctx, s, d, b.Token, b.Members)
 	if b.Term, m.lingers = v.Term, v.Linger; err != nil || len(c.Follow) == 0 {
 		return b, err
 	}

@@ -76,6 +76,7 @@ func (m *Member) starter(dir *datadir.Dir, list []config.InitialMember) *survey.
 		Waiting:  func(why error) { m.startup.waitingFor(m.place.adviser().Advise(why).Error()) },
 		Warn:     func(why error) { m.logger.Warn(m.place.adviser().Advise(why).Error()) },
 	}
+	s.Objection = func() error { return m.checkFounding(&s.Settings) }
 	s.Request = survey.Request{Name: c.Name, URL: m.place.url, Attempt: s.Attempt, MachineMin: machine.Oldest(),
 		MachineMax: cmp.Or(m.env.MachineMax, machine.Latest())}
 	if m.place.list != nil {

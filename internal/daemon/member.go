@@ -67,6 +67,8 @@ type Options struct {
 	// calls while the start is stuck. nil means no calls.
 	Starting func(awaited string)
 
+	Founding Founding
+
 	SocketMode os.FileMode // of Unix sockets; 0 leaves it to the umask
 
 	// Sweeping is node.Config.Sweeping. With it the owner of the process can tune the Go runtime, which a member
@@ -93,6 +95,7 @@ type Environment struct {
 type Member struct {
 	config   Config // the parts share it; the start completes the name and the URLs
 	env      Environment
+	founding Founding
 	fs       vfs.FS
 	disk     *pinfs.FS // is fs on a real disk, and otherwise nil
 	logger   *zap.Logger
@@ -200,6 +203,7 @@ func newMember(c Config, o Options) *Member {
 	m := &Member{
 		config:   c,
 		env:      o.Env,
+		founding: o.Founding,
 		fs:       cmp.Or(o.FS, vfs.Default),
 		logger:   cmp.Or(o.Logger, zap.NewNop()),
 		registry: prometheus.NewRegistry(),

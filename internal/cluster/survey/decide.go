@@ -5,6 +5,7 @@ import (
 	"net"
 	"net/url"
 	"slices"
+	"strings"
 
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/member"
@@ -161,8 +162,8 @@ func resume(d Directory, s Settings, answers, withData []Answer) Verdict {
 }
 
 // bootstrap decides for an empty directory with --initial-cluster: found the cluster, join it, or refuse because a
-// member that has data (withData) contradicts the flags or knows that this one has run before. As in etcd, silent
-// members do not prevent a new cluster, unless they have refused this directory at an earlier start.
+// member that has data (withData) contradicts the flags or knows that this one has run before. Silent members
+// prevent a new cluster if they are awaited, or have refused this directory at an earlier start.
 func bootstrap(d Directory, s Settings, answers, withData []Answer) Verdict {
 	for _, a := range withData {
 		var v Verdict
@@ -200,7 +201,24 @@ func bootstrap(d Directory, s Settings, answers, withData []Answer) Verdict {
 			"The file %s/%s keeps this refusal",
 			d.Witnesses[0], d.Path, datadir.WitnessName).because(ErrRecorded)
 	}
+	// The loop above has refused every answer that knows this member to have run.
+	expected := slices.ContainsFunc(withData, func(a Answer) bool { return a.member(s.Member) != nil })
+	if missing := s.missingFounders(answers); len(missing) > 0 && !expected {
+		return say(Wait, "a new cluster needs every first member to answer that it is empty, because one may have "+
+			"the data of an existing cluster; waiting for %s", strings.Join(missing, ", "))
+	}
 	return Verdict{Action: Found}
+}
+
+// missingFounders describes the awaited members that have not answered at any of their URLs that they are empty.
+func (s *Settings) missingFounders(answers []Answer) (missing []string) {
+	isEmpty := func(a Answer) bool { return a.Err == nil && a.Cluster == 0 && !s.isOwn(a) }
+	for _, f := range s.Awaited {
+		if own := from(answers, f.URLs); !slices.ContainsFunc(own, isEmpty) {
+			missing = append(missing, f.Name+" at "+describe(own))
+		}
+	}
+	return missing
 }
 
 const notWithEtcd = `members of etcd and Holdfast cannot be mixed in one cluster. A new cluster with ` +

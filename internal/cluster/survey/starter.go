@@ -29,6 +29,8 @@ type Starter struct {
 	Request Request
 	// Obstacle returns why a list may found no cluster although all members are empty, or nil.
 	Obstacle func(ctx context.Context) error
+	// Objection, if not nil, returns why the settings forbid a list to found a cluster. That ends the start.
+	Objection func() error
 	// Announce gets the Status with which the peer ports must answer from then on.
 	Announce func(Status) error
 	// Waiting is told after each round what the member waits for, and Warn gets the warning of a verdict.
@@ -53,6 +55,11 @@ func (s *Starter) Run(ctx context.Context, d Directory) (e Entry, err error) {
 		}
 		if d.ReplacedBy = e.ReplacedBy; e.Witnesses != nil {
 			d.Witnesses = e.Witnesses
+		}
+		if s.Objection != nil && (e.Action == Pledge || e.Action == Found) {
+			if err := s.Objection(); err != nil {
+				return e, err
+			}
 		}
 		switch e.Action {
 		case Serve, Found:

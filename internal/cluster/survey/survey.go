@@ -20,6 +20,8 @@
 //	H1  An empty directory never takes over the id of a member that has run.
 //	H2  A list founds a cluster only after every listed member has answered that it is empty and has the same list.
 //	    Those that are marked as observers found nothing, and need not answer unless they were seen with data.
+//	H3  With Settings.Awaited, etcd's flags found a cluster only if every first member answers that it is empty, or a
+//	    running member expects this one.
 //
 // Founding by a list has two rounds. A member that finds all others empty pledges: it records the list in its directory.
 // When all have pledged, they create their members. So a pledge proves that a directory is older than the cluster and has
@@ -222,6 +224,15 @@ type Settings struct {
 	Cluster, Member ID
 	// Attempt is a random number for one start.
 	Attempt ID
+	// Awaited has the other members of --initial-cluster if a new cluster needs all of them. If it is empty, silent
+	// members prevent nothing, as in etcd.
+	Awaited []Founder
+}
+
+// Founder is one of the first members of a cluster.
+type Founder struct {
+	Name string
+	URLs []string
 }
 
 // Answer is the status at a peer URL, or why there is none.
@@ -245,7 +256,8 @@ func Ask(ctx context.Context, network Network, d Directory, s Settings) (answers
 	newcomer := s.Listed && (d.Cluster == 0 || d.Removed)
 	forces := s.Force || d.Recovers || d.interrupted()
 	silence := longSilence
-	if needsAnswers := newcomer || d.Cluster == 0 && s.Existing || forces || d.alone(); !needsAnswers {
+	waits := d.Cluster == 0 && (s.Existing || len(s.Awaited) > 0)
+	if needsAnswers := newcomer || waits || forces || d.alone(); !needsAnswers {
 		silence = shortSilence
 	}
 	urls := slices.Clone(s.Peers)

@@ -1,0 +1,104 @@
+package config
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"holdfast/internal/lib/suggest"
+)
+
+// Some settings protect less than the operator has meant. A member with data only warns of them, because a refusal
+// after an upgrade could stop all members at once. A new cluster has no clients to lose, so it is not founded.
+
+// protections has the settings whose absence leaves a member open or its files plain, with the words by which a
+// misspelt variable may call them.
+var protections = map[string][]string{
+	"secret-file":    {"secret", "cluster-secret"},
+	"encryption-key": {"encryption-key", "encrypt-key", "encryption", "master-key"},
+	"recovery-key":   {"recovery-key"},
+}
+
+// protectionNear returns the protection that an unknown variable probably means, or "".
+func protectionNear(variable string) string {
+	bare, ours := strings.CutPrefix(variable, holdfastPrefix)
+	if !ours {
+		return "" // other programs have variables such as ETCD_ENCRYPTION_KEY
+	}
+	name := strings.ReplaceAll(strings.ToLower(bare), "_", "-")
+	if near := nearest(name); protections[near] != nil {
+		return near
+	}
+	stem := name
+	if i := strings.LastIndexByte(name, '-'); i > 0 && suggest.Nearest(name[i+1:], []string{"file", "path"}) != "" {
+		stem = name[:i]
+	}
+	for _, setting := range slices.Sorted(maps.Keys(protections)) {
+		if suggest.Nearest(stem, protections[setting]) != "" {
+			return setting
+		}
+	}
+	return ""
+}
+
+// lostProtection is a protection that the operator has given in a way that has no effect.
+type lostProtection struct {
+	setting string
+	how     string // a clause that says what is wrong, and what to change
+}
+
+// misspeltProtections returns the protections that unknown variables probably mean.
+func misspeltProtections(environ []string) (lost []lostProtection) {
+	for _, pair := range slices.Sorted(slices.Values(environ)) {
+		variable, value, _ := strings.Cut(pair, "=")
+		known := slices.ContainsFunc(table, func(s Setting) bool { return slices.Contains(s.Environment(), variable) })
+		if known || withoutLineEnd(value) == "" || isServiceVariable(variable, value) {
+			continue
+		}
+		if s, ok := lookup(protectionNear(variable)); ok {
+			lost = append(lost, lostProtection{s.Name, fmt.Sprintf("the variable %s matches no setting: rename it to "+
+				"%s, or unset it", variable, s.Environment()[0])})
+		}
+	}
+	return lost
+}
+
+// overriddenProtections returns the protections among the flags and variables that the file at path overrides.
+func overriddenProtections(values map[string]rawValue, path string) (lost []lostProtection) {
+	for _, name := range slices.Sorted(maps.Keys(protections)) {
+		if v := values[name]; withoutLineEnd(v.text) != "" {
+			lost = append(lost, lostProtection{name, fmt.Sprintf("%s is ignored, because all settings come from the "+
+				"file %s: set %s there", v.place(name), path, name)})
+		}
+	}
+	return lost
+}
+
+// CheckFounding refuses the settings with which a member may run, but must not found a cluster. The error is an
+// ErrValue.
+func (c *Config) CheckFounding() error {
+	for _, lost := range c.lost {
+		if c.Value(lost.setting) == "" {
+			return valueError("no new cluster is created without --%s; %s", lost.setting, lost.how)
+		}
+	}
+	const anyCA = "no new cluster is created, because --%[1]sclient-cert-auth without --%[1]strusted-ca-file accepts " +
+		"a certificate from any public CA: set --%[1]strusted-ca-file"
+	forClients := slices.Concat(c.ListenClientURLs, c.ListenClientHTTPURLs, c.ListenMetricsURLs, c.ListenConsoleURLs)
+	switch {
+	case c.SecretFile != "": // it is the CA
+	case c.ClientCertAuth && c.TrustedCAFile == "" && slices.ContainsFunc(forClients, IsSecure):
+		return valueError(anyCA, "")
+	case c.PeerClientCertAuth && c.PeerTrustedCAFile == "" && slices.ContainsFunc(c.ListenPeerURLs, IsSecure):
+		return valueError(anyCA, "peer-")
+	}
+	return nil
+}
+
+// HasDefaultDataDir reports whether the data directory follows from the name, so that another name changes it.
+func (c *Config) HasDefaultDataDir() bool {
+	// A list of peers may have named the member after the directory was chosen.
+	unnamed := c.defaultDataDir(c.setting("name").DefaultFor(c.Program))
+	return !c.given("data-dir") && (c.DataDir == c.defaultDataDir(c.Name) || c.DataDir == unnamed)
+}

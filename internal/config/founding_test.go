@@ -1,0 +1,62 @@
+package config
+
+import (
+	"errors"
+	"strings"
+	"testing"
+)
+
+// Each mistake is accepted by Parse, because a member with data must start, and keeps a cluster from being founded.
+func TestCheckFounding(t *testing.T) {
+	const (
+		clientTLS = "--cert-file=c --key-file=k --listen-client-urls=https://127.0.0.1:1 " +
+			"--advertise-client-urls=https://127.0.0.1:1 "
+		peerTLS = "--peer-cert-file=c --peer-key-file=k --listen-peer-urls=https://127.0.0.1:2 "
+	)
+	for _, test := range []struct{ flags, environment, file, says string }{
+		{"--secret-file=s", "", "name: a", "--secret-file is ignored"},
+		{"", "HOLDFAST_SECRET_FILE=s", "name: a", "HOLDFAST_SECRET_FILE is ignored"},
+		{"", "HOLDFAST_ENCRYPTION_KEY=k", "secret-file: s", "set encryption-key there"},
+		{"--recovery-key=r", "", "encryption-key: k", "set recovery-key there"},
+		{"--secret-file=s", "", "secret-file: other", ""},
+		{"--secret-file= --name=b", "ETCD_KEY_FILE=k", "name: a", ""},
+
+		{"", "HOLDFAST_ENCRYPTION_KEY_FILE=k", "", "rename it to HOLDFAST_ENCRYPTION_KEY,"},
+		{"", "HOLDFAST_ENCRYPTION_KEY_FILE=k", "name: a", "without --encryption-key"},
+		{"", "HOLDFAST_ENCRYPTION_KEYS=k", "", "without --encryption-key"},
+		{"", "HOLDFAST_ENCRYPT_KEY_PATH=k", "", "without --encryption-key"},
+		{"", "HOLDFAST_RECOVERY_KEY_FILE=k", "", "without --recovery-key"},
+		{"", "HOLDFAST_SECRET=s", "", "rename it to HOLDFAST_SECRET_FILE,"},
+		{"", "HOLDFAST_SECRETFILE=s", "", "without --secret-file"},
+		{"", "HOLDFAST_SECERT_FILE=s", "", "without --secret-file"},
+		{"", "HOLDFAST_secret_file=s", "", "without --secret-file"},
+		{"", "HOLDFAST_CLUSTER_SECRET_PATH=s", "", "without --secret-file"},
+		{"--secret-file=s", "HOLDFAST_SECRET=s", "", ""},
+		{"", "HOLDFAST_SECRET= HOLDFASTCTL_SECRET_FILE=s ETCD_ENCRYPTION_KEY=k", "", ""},
+		{"", "HOLDFAST_S3_SECRET_KEY=s HOLDFAST_RELEASED=b HOLDFAST_CERT_FILES=c HOLDFAST_ENCRYPT_DATA_DIR=true", "", ""},
+		{"", "HOLDFAST_SECRET_PORT=tcp://10.0.0.1:80", "", ""},
+
+		{clientTLS + "--client-cert-auth", "", "", "set --trusted-ca-file"},
+		{peerTLS + "--peer-client-cert-auth", "", "", "set --peer-trusted-ca-file"},
+		{clientTLS + "--client-cert-auth --trusted-ca-file=ca", "", "", ""},
+		{clientTLS + "--client-cert-auth --secret-file=s", "", "", ""},
+		{peerTLS + "--peer-client-cert-auth --peer-trusted-ca-file=ca", "", "", ""},
+		{"--client-cert-auth --peer-client-cert-auth", "", "", ""}, // no port has TLS
+	} {
+		args := strings.Fields(test.flags)
+		if test.file != "" {
+			args = append(args, "--config-file=f")
+		}
+		read := func(string) ([]byte, error) { return []byte(test.file), nil }
+		c, _, err := Parse(etcdProgram, args, strings.Fields(test.environment), read)
+		if err != nil {
+			t.Errorf("%+v: %v", test, err)
+			continue
+		}
+		err = c.CheckFounding()
+		if (err == nil) != (test.says == "") ||
+			err != nil && (!errors.Is(err, ErrValue) || !strings.Contains(err.Error(), test.says)) {
+			t.Errorf("%+v: %v", test, err)
+		}
+	}
+}
