@@ -1,6 +1,7 @@
 package connect
 
 import (
+	"math"
 	"strings"
 	"time"
 
@@ -9,6 +10,7 @@ import (
 
 	"holdfast/internal/cli/cmdline"
 	"holdfast/internal/cli/output"
+	"holdfast/internal/lib/sizetext"
 )
 
 // Globals has the settings of all commands that talk to a cluster.
@@ -111,6 +113,22 @@ func (g *Globals) RegisterEtcdctl(fs *pflag.FlagSet) {
 		f.Annotations = map[string][]string{SettingAnnotation: {"true"}, cmdline.ClientAnnotation: {"true"}}
 	})
 	fs.AddFlagSet(own)
+}
+
+// defaultRequestLimit is the size of the largest request that clientv3 sends by default.
+const defaultRequestLimit = 2 << 20
+
+// RequestLimit returns the size of the largest request that cmd can send. It works before the settings are applied,
+// which may read a password from the standard input. An invalid variable is reported then.
+func RequestLimit(cmd *cobra.Command) int {
+	text := strings.TrimSpace(EnvSetting("max-request-bytes"))
+	if f := cmd.Flag("max-request-bytes"); f != nil && f.Changed {
+		text = f.Value.String()
+	}
+	if limit, err := sizetext.Parse(text); err == nil && limit > 0 {
+		return int(min(limit, math.MaxInt32))
+	}
+	return defaultRequestLimit
 }
 
 // ClientFlags returns a new set of the client's flags.

@@ -2,6 +2,7 @@ package keyspace
 
 import (
 	"context"
+	"errors"
 	"io"
 	"strconv"
 
@@ -59,7 +60,8 @@ With --ttl, the key gets a new lease of its own, and is deleted when that lease 
 		if len(args) == 1 && !flags.ignoreValue {
 			terminal.PrintIfInteractive(cmd, "Type the value. Ctrl-D at the beginning of a line ends it.")
 		}
-		key, value, opts, err := flags.options(args, cmd.InOrStdin())
+		stdin := &boundedInput{in: cmd.InOrStdin(), limit: connect.RequestLimit(cmd)}
+		key, value, opts, err := flags.options(args, stdin)
 		if err != nil {
 			return err
 		}
@@ -99,7 +101,9 @@ func (p *putFlags) options(args []string, stdin io.Reader) (key, value string, o
 		value = args[1]
 	default:
 		read, err := io.ReadAll(stdin)
-		if err != nil || len(read) == 0 {
+		if errors.Is(err, errInputTooLarge) {
+			return "", "", nil, err
+		} else if err != nil || len(read) == 0 {
 			return refuse("put command needs 1 argument and input from stdin or 2 arguments")
 		}
 		value = string(read)

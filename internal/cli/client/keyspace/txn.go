@@ -1,12 +1,9 @@
 package keyspace
 
 import (
-	"bufio"
 	"context"
-	"fmt"
 	"io"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -17,7 +14,6 @@ import (
 	"holdfast/internal/cli/connect"
 	"holdfast/internal/cli/output"
 	"holdfast/internal/cli/terminal"
-	"holdfast/internal/lib/charset"
 )
 
 // TxnCommand returns the command txn.
@@ -29,7 +25,8 @@ func TxnCommand(f *connect.Program) *cobra.Command {
 		Long: `Run several requests as one conditional transaction.
 
 Standard input holds three lists, one item a line, each list ended by an empty line: the conditions; the requests
-to run if all conditions hold; the requests to run if not. Any of them may be empty.
+to run if all conditions hold; the requests to run if not. Any of them may be empty. Text after a condition
+or after the third list is refused.
 
 A condition compares one fact about a key, with =, !=, < or >, to a quoted value:
 
@@ -62,7 +59,7 @@ needs quotes: 'as it is', or "with \n and other escapes".`,
 		} else {
 			terminal.PrintIfInteractive(cmd, "Type the comparisons, the requests if they hold, and the requests if not: each list ends with an empty line.")
 		}
-		t, err := readTransaction(cmd.InOrStdin(), prompts, cmd.ErrOrStderr())
+		t, err := readTransaction(cmd.InOrStdin(), connect.RequestLimit(cmd), prompts, cmd.ErrOrStderr())
 		if err != nil {
 			return err
 		}
@@ -80,67 +77,4 @@ needs quotes: 'as it is', or "with \n and other escapes".`,
 		})
 	})
 	return cmd
-}
-
-// transaction is the content of the standard input.
-type transaction struct {
-	compares []clientv3.Cmp
-	success  []clientv3.Op
-	failure  []clientv3.Op
-	warned   bool // a range will be deleted, and a warning was printed
-}
-
-// readTransaction reads the three lists from stdin. It prints the title of each on prompts.
-func readTransaction(stdin io.Reader, prompts, stderr io.Writer) (*transaction, error) {
-	var t transaction
-	lines := bufio.NewReader(charset.NewReader(stdin))
-	fmt.Fprintln(prompts, "compares:")
-	err := readList(lines, func(line string) error {
-		cmp, err := parseCompare(line)
-		t.compares = append(t.compares, cmp)
-		return err
-	})
-	if err != nil {
-		return nil, err
-	}
-	for _, branch := range []struct {
-		name string
-		ops  *[]clientv3.Op
-	}{{"success", &t.success}, {"failure", &t.failure}} {
-		fmt.Fprintf(prompts, "%s requests (get, put, del):\n", branch.name)
-		err := readList(lines, func(line string) error {
-			op, warned, err := parseRequest(line, stderr)
-			t.warned = t.warned || warned
-			*branch.ops = append(*branch.ops, op)
-			return err
-		})
-		if err != nil {
-			return nil, err
-		}
-	}
-	return &t, nil
-}
-
-// readList passes each line before an empty one to item. An input that ends without an empty line
-// is refused, so that no partial transaction is executed.
-func readList(lines *bufio.Reader, item func(line string) error) error {
-	for {
-		line, err := lines.ReadString('\n')
-		if err != nil {
-			return &cmdline.Error{Code: cmdline.ExitBadInput, Err: err, Hint: "The input ended within the transaction. Put an empty line after each of its three lists, the last one included."}
-		}
-		if line = strings.TrimSpace(line); line == "" {
-			return nil
-		}
-		if err := item(line); err != nil {
-			if _, ok := err.(*cmdline.Error); ok {
-				return err
-			}
-			f := &cmdline.Error{Code: cmdline.ExitBadInput, Err: err}
-			if strings.ContainsRune(line, 0) {
-				f.Hint = "The input looks like UTF-16 without a byte-order mark. Save it as UTF-8."
-			}
-			return f
-		}
-	}
 }

@@ -13,7 +13,7 @@ import (
 )
 
 // parseCompare parses one condition of a transaction: target("key") operator "value". Key and value
-// are Go string literals. Text after the value is ignored.
+// are Go string literals.
 func parseCompare(line string) (clientv3.Cmp, error) {
 	none := clientv3.Cmp{}
 	malformed := func(why string) (clientv3.Cmp, error) {
@@ -42,9 +42,12 @@ func parseCompare(line string) (clientv3.Cmp, error) {
 	default:
 		return malformed("the operator must be =, !=, < or >")
 	}
-	value, _, err := cutQuoted(rest)
+	value, rest, err := cutQuoted(rest)
 	if err != nil {
 		return malformed("the value must be quoted")
+	}
+	if strings.TrimSpace(rest) != "" {
+		return malformed(`text follows the value; give each condition a line, and write a quote in a value as \"`)
 	}
 	base := 10
 	var fact clientv3.Cmp
@@ -133,12 +136,15 @@ func parseRequest(line string, stderr io.Writer) (op clientv3.Op, warned bool, e
 	return op, warned, err
 }
 
+// wordSeparators are those of etcdctl. Other spaces, such as U+00A0 and U+3000, are a part of a word.
+const wordSeparators = " \t\n\f\r"
+
 // SplitWords splits a line into words. A word that begins with a quote ends with the same quote. Text in single quotes
 // is literal, and text in double quotes has Go's escapes. A quote inside an unquoted word is an ordinary character.
 func SplitWords(line string) ([]string, error) {
 	var words []string
 	for {
-		line = strings.TrimLeftFunc(line, unicode.IsSpace)
+		line = strings.TrimLeft(line, wordSeparators)
 		if line == "" {
 			return words, nil
 		}
@@ -156,7 +162,7 @@ func SplitWords(line string) ([]string, error) {
 			}
 			words, line = append(words, word), rest
 		default:
-			end := strings.IndexFunc(line, unicode.IsSpace)
+			end := strings.IndexAny(line, wordSeparators)
 			if end < 0 {
 				end = len(line)
 			}

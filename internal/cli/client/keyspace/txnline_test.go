@@ -1,6 +1,7 @@
 package keyspace
 
 import (
+	"errors"
 	"io"
 	"reflect"
 	"strings"
@@ -25,6 +26,7 @@ func TestSplitWords(t *testing.T) {
 		`put it's b"c`:           {"put", "it's", `b"c`},
 		`"a""b"'c'd`:             {"a", "b", "c", "d"},
 		`put Rafał "żółw"`:       {"put", "Rafał", "żółw"},
+		"put a\u00a0b c\u3000d":  {"put", "a\u00a0b", "c\u3000d"},
 		``:                       nil,
 	} {
 		got, err := SplitWords(line)
@@ -41,12 +43,12 @@ func TestSplitWords(t *testing.T) {
 
 func TestParseCompare(t *testing.T) {
 	for line, want := range map[string]*pb.Compare{
-		`version("a") = "0"`:        {Key: []byte("a"), Target: pb.Compare_VERSION, TargetUnion: &pb.Compare_Version{}},
-		`ver("a") > "7"`:            {Key: []byte("a"), Target: pb.Compare_VERSION, Result: pb.Compare_GREATER, TargetUnion: &pb.Compare_Version{Version: 7}},
-		`c("a") < "7"`:              {Key: []byte("a"), Target: pb.Compare_CREATE, Result: pb.Compare_LESS, TargetUnion: &pb.Compare_CreateRevision{CreateRevision: 7}},
-		`mod("a\x00") != "-7" tail`: {Key: []byte("a\x00"), Target: pb.Compare_MOD, Result: pb.Compare_NOT_EQUAL, TargetUnion: &pb.Compare_ModRevision{ModRevision: -7}},
-		"val(`a`)  =   `b \"c`":     {Key: []byte("a"), Target: pb.Compare_VALUE, TargetUnion: &pb.Compare_Value{Value: []byte(`b "c`)}},
-		`lease("a") = "7b"`:         {Key: []byte("a"), Target: pb.Compare_LEASE, TargetUnion: &pb.Compare_Lease{Lease: 0x7b}},
+		`version("a") = "0"`:    {Key: []byte("a"), Target: pb.Compare_VERSION, TargetUnion: &pb.Compare_Version{}},
+		`ver("a") > "7"`:        {Key: []byte("a"), Target: pb.Compare_VERSION, Result: pb.Compare_GREATER, TargetUnion: &pb.Compare_Version{Version: 7}},
+		`c("a") < "7"`:          {Key: []byte("a"), Target: pb.Compare_CREATE, Result: pb.Compare_LESS, TargetUnion: &pb.Compare_CreateRevision{CreateRevision: 7}},
+		`mod("a\x00") != "-7"`:  {Key: []byte("a\x00"), Target: pb.Compare_MOD, Result: pb.Compare_NOT_EQUAL, TargetUnion: &pb.Compare_ModRevision{ModRevision: -7}},
+		"val(`a`)  =   `b \"c`": {Key: []byte("a"), Target: pb.Compare_VALUE, TargetUnion: &pb.Compare_Value{Value: []byte(`b "c`)}},
+		`lease("a") = "7b"`:     {Key: []byte("a"), Target: pb.Compare_LEASE, TargetUnion: &pb.Compare_Lease{Lease: 0x7b}},
 	} {
 		got, err := parseCompare(line)
 		if err != nil {
@@ -73,10 +75,11 @@ func FuzzTransaction(f *testing.F) {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, input string) {
-		got, err := readTransaction(strings.NewReader(input), io.Discard, io.Discard)
+		got, err := readTransaction(strings.NewReader(input), 2<<20, io.Discard, io.Discard)
 		switch code := cmdline.ExitCode(err); {
 		case err == nil && got == nil:
 			t.Error("neither a transaction nor an error")
+		case errors.Is(err, errInputTooLarge):
 		case err != nil && code != cmdline.ExitBadInput && code != cmdline.ExitBadArguments && code != cmdline.ExitBadFeature:
 			t.Errorf("refused with code %d: %v", code, err)
 		}

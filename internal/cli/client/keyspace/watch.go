@@ -6,8 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
-	"os/exec"
 	"strings"
 	"sync"
 
@@ -55,8 +53,9 @@ func WatchCommand(f *connect.Program) *cobra.Command {
 		Long: `Watch a key, or the keys from it up to but excluding [range_end], until the command is stopped.
 
 A command after -- is run once for each event, with ETCD_WATCH_REVISION, ETCD_WATCH_EVENT_TYPE, ETCD_WATCH_KEY and
-ETCD_WATCH_VALUE in its environment; the last three are quoted. The key and the end may also come from the variables
-ETCDCTL_WATCH_KEY and ETCDCTL_WATCH_RANGE_END.
+ETCD_WATCH_VALUE in its environment; the last three are quoted. A variable above 128 KiB is not set, and such a value
+is the command's standard input instead. The key and the end may also come from the variables ETCDCTL_WATCH_KEY and
+ETCDCTL_WATCH_RANGE_END.
 
 With --interactive each line of standard input is a watch of its own, written like the arguments of this command and
 beginning with the word watch; a line with the word progress requests a progress notification.`,
@@ -182,14 +181,7 @@ func (w *watcher) handleResponse(r *clientv3.WatchResponse, command []string) er
 		return nil
 	}
 	for _, e := range r.Events {
-		run := exec.CommandContext(w.client.Ctx(), command[0], command[1:]...)
-		run.Env = append(os.Environ(),
-			fmt.Sprintf("ETCD_WATCH_REVISION=%d", r.Header.GetRevision()),
-			fmt.Sprintf("ETCD_WATCH_EVENT_TYPE=%q", e.Type),
-			fmt.Sprintf("ETCD_WATCH_KEY=%q", e.Kv.GetKey()),
-			fmt.Sprintf("ETCD_WATCH_VALUE=%q", e.Kv.GetValue()))
-		run.Stdout, run.Stderr = stdout, stderr
-		if err := run.Run(); err != nil {
+		if err := w.commandFor(command, r.Header.GetRevision(), e).Run(); err != nil {
 			fmt.Fprintf(stderr, "command %q error (%v)\n", command, err)
 			return cmdline.Exit(cmdline.ExitFailed, err)
 		}
@@ -205,7 +197,7 @@ func (w *watcher) runInteractive() error {
 	go func() {
 		in := bufio.NewReader(charset.NewReader(w.cmd.InOrStdin()))
 		for ctx.Err() == nil {
-			if line, err := in.ReadString('\n'); err != nil {
+			if line, err := readLine(in, maxWatchLine); err != nil {
 				fail(cmdline.WithExitCode(cmdline.ExitBadInput, fmt.Errorf("error reading watch request line: %w", err)))
 			} else if err := w.runLine(strings.TrimSuffix(line, "\n"), fail); err != nil {
 				fail(err)
