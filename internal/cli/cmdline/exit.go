@@ -19,6 +19,7 @@ const (
 	ExitBadInput     = 3   // the standard input is not a valid transaction
 	ExitBadFeature   = 4   // the value of a flag is unknown
 	ExitInterrupted  = 5   // a snapshot was not saved, or the server ended a watch
+	ExitNotNow       = 75  // only in our own commands: nothing was changed, and a later attempt may succeed
 	ExitBadArguments = 128 // the arguments do not fit the command
 )
 

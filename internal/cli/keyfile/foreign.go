@@ -18,27 +18,58 @@ type rangeResponse struct {
 
 // foreignEntry is one key in the output of "etcdctl get -w json" or "consul kv export".
 type foreignEntry struct {
-	Key         string // etcdctl writes base64, and Consul text
-	Value       []byte
+	Key   string // etcdctl writes base64, and Consul text
+	Value foreignValue
+
 	ModRevision json.Number `json:"mod_revision"` // only etcdctl
 	Lease       json.Number // only etcdctl
-	Flags       json.Number // only Consul
+
+	Flags                json.Number // only Consul, whose import does not need it
+	Namespace, Partition string      // only Consul
+}
+
+// foreignValue is a value in base64, or null.
+type foreignValue struct {
+	bytes   []byte
+	present bool
+}
+
+// UnmarshalJSON implements json.Unmarshaler.
+func (v *foreignValue) UnmarshalJSON(text []byte) error {
+	v.present = true
+	return json.Unmarshal(text, &v.bytes)
+}
+
+// isUnmarked reports whether e has no field that tells which program has written it.
+func (e *foreignEntry) isUnmarked() bool { return e.ModRevision == "" && e.Flags == "" }
+
+// space names the namespace of Consul that e is from.
+func (e *foreignEntry) space() string {
+	return cmp.Or(e.Partition, "default") + "/" + cmp.Or(e.Namespace, "default")
 }
 
 // parseForeign reads the first list of a valid JSON text, one entry at a time. more says that the list is incomplete.
 func parseForeign(text []byte, more bool) (*File, error) {
-	f, r := &File{Values: map[string]string{}, Foreign: true}, newJSONReader(text)
+	f, r := &File{Values: map[string]string{}, Foreign: true, MayBeKeysOnly: true}, newJSONReader(text)
 	for token, err := r.Token(); err == nil && token != json.Delim('['); {
 		token, err = r.Token()
 	}
-	var prefix string
-	var leased, flagged, valueBytes int
-	for first := true; r.More(); first = false {
+	var prefix, space string
+	var entries, leased, flagged, ambiguous int
+	for ; r.More(); entries++ {
 		e, err := r.foreignEntry()
-		if cmp.Or(e.Lease, "0") != "0" {
+		if entries == 0 {
+			prefix, space = e.Key, e.space()
+		}
+		switch {
+		case err != nil:
+		case e.space() != space:
+			err = fmt.Errorf("it is from Consul's partition and namespace %q, and the first key from %q: "+
+				"export each namespace alone, and give its keys a prefix of their own", e.space(), space)
+		case cmp.Or(e.Lease, "0") != "0":
 			leased++
-		} else if err == nil {
-			err = f.set(e.Key, string(e.Value))
+		default:
+			err = f.set(e.Key, string(e.Value.bytes))
 		}
 		if err != nil {
 			return nil, fmt.Errorf("line %d: the key %q: %w", r.line(), e.Key, err)
@@ -46,29 +77,47 @@ func parseForeign(text []byte, more bool) (*File, error) {
 		if cmp.Or(e.Flags, "0") != "0" {
 			flagged++
 		}
-		if first {
-			prefix = e.Key
+		if e.isUnmarked() && isBase64OfText(e.Key) {
+			ambiguous++
 		}
 		for !strings.HasPrefix(e.Key, prefix) {
 			prefix = prefix[:len(prefix)-1]
 		}
-		valueBytes += len(e.Value)
+		f.MayBeKeysOnly = f.MayBeKeysOnly && e.ModRevision != "" && !e.Value.present
 	}
-	if valueBytes == 0 {
-		return nil, errors.New("it has no values: check the prefix, and write it again without --keys-only or --count-only")
+	if _, err := r.Token(); err != nil && entries > 0 { // More does not report a failed read
+		return nil, err
+	}
+	switch entries {
+	case 0:
+		return nil, errors.New("it has no keys: check the prefix, and write it again without --count-only")
+	case ambiguous:
+		return nil, errors.New(`its keys may be base64 or text: an entry needs "mod_revision" as etcdctl writes it, ` +
+			`or "flags" as Consul does`)
 	}
 	if leased > 0 {
-		f.Warnings = append(f.Warnings, fmt.Sprintf("left out %s with a lease, because such keys would never expire.", shell.Count(leased, "key")))
+		f.warn("left out %s with a lease, because such keys would never expire.", shell.Count(leased, "key"))
 	}
 	if flagged > 0 {
-		f.Warnings = append(f.Warnings, fmt.Sprintf("the Consul flags of %s are not stored.", shell.Count(flagged, "key")))
+		f.warn("the Consul flags of %s are not stored.", shell.Count(flagged, "key"))
 	}
 	if more {
-		f.Warnings = append(f.Warnings, "the file was written with --limit, and lacks some keys of its range.")
+		f.warn("the file was written with --limit, and lacks some keys of its range.")
+	}
+	if f.MayBeKeysOnly {
+		f.warn("all values are empty, as in a file that was written with --keys-only.")
 	}
 	f.Prefix = prefix
-	_, err := r.Token() // More does not report a failed read
-	return f, err
+	return f, nil
+}
+
+func (f *File) warn(format string, args ...any) {
+	f.Warnings = append(f.Warnings, fmt.Sprintf(format, args...))
+}
+
+func isBase64OfText(text string) bool {
+	decoded, err := decodeBase64(text)
+	return err == nil && IsText(decoded)
 }
 
 // foreignEntry reads the next entry, and decodes its key.
@@ -80,8 +129,11 @@ func (r *jsonReader) foreignEntry() (e foreignEntry, err error) {
 	case err != nil:
 	case e.ModRevision != "":
 		e.Key, err = decodeBase64(e.Key)
-	case e.Flags == "":
-		err = errors.New(`an entry needs "mod_revision" as etcdctl writes it, or "flags" as Consul does`)
+	case !e.isUnmarked():
+	case !e.Value.present:
+		err = errors.New(`an entry needs "value", in base64`)
+	case !IsText(string(e.Value.bytes)): // words such as "true" and "8080" are valid base64
+		err = errors.New(`its value must be base64, and does not decode to text; if it is binary, add "flags": 0`)
 	}
 	return e, err
 }

@@ -19,9 +19,10 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"holdfast/internal/lib/charset"
+	"holdfast/internal/lib/decompress"
 )
 
-// MaxBytes is the size limit of a file of export and load, which are held in memory.
+// MaxBytes is the size limit of a file of export and load. load holds it in memory.
 const MaxBytes = 64 << 20
 
 // Formats tells a user which files Parse reads.
@@ -41,70 +42,21 @@ const Formats = `load reads the YAML or JSON of "holdfast export", and the JSON 
 //	base64Keys:          # keys that are not text
 //	  L2FwcC//: blue
 type File struct {
-	Prefix   string
-	Revision int64
-	Values   map[string]string
+	Prefix string
+	Values map[string]string
 
 	Foreign  bool     // etcdctl or Consul wrote the file, so Prefix is only what its keys have in common
 	Warnings []string // about what Values lacks
 	size     int      // of the keys and values that were parsed
+
+	// MayBeKeysOnly says that etcdctl wrote the file, and that no key has a value. It writes the same for empty values
+	// and with --keys-only.
+	MayBeKeysOnly bool
 }
 
 // IsText reports whether an editor can show and save s unchanged.
 func IsText(s string) bool {
 	return utf8.ValidString(s) && !strings.ContainsFunc(s, func(r rune) bool { return unicode.IsControl(r) && !strings.ContainsRune("\t\r\n", r) })
-}
-
-// yamlText is a text with the style of YAML that editors keep: a block for plain lines, and quotes for anything unusual.
-type yamlText string
-
-// MarshalYAML implements yaml.Marshaler. It quotes texts that an editor or a
-// YAML parser could alter: empty ones, the merge key <<, and those with outer
-// or trailing spaces or unprintable characters.
-func (t yamlText) MarshalYAML() (any, error) {
-	n := &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: string(t)}
-	lines := strings.TrimSuffix(n.Value, "\n")
-	if lines == "" || lines == "<<" || lines != strings.TrimSpace(lines) || strings.Contains(lines, " \n") ||
-		strings.ContainsFunc(lines, func(r rune) bool { return r != '\n' && !unicode.IsPrint(r) }) {
-		n.Style = yaml.DoubleQuotedStyle
-	}
-	return n, nil
-}
-
-// Encode returns the file as JSON or YAML, with its keys in order.
-func (f *File) Encode(asJSON bool) ([]byte, error) {
-	type binary struct {
-		Base64 string `json:"base64" yaml:"base64"`
-	}
-	file := struct {
-		Prefix     yamlText         `json:"prefix" yaml:"prefix"`
-		Revision   int64            `json:"revision" yaml:"revision"`
-		Keys       map[yamlText]any `json:"keys" yaml:"keys"`
-		Base64Keys map[yamlText]any `json:"base64Keys,omitempty" yaml:"base64Keys,omitempty"`
-	}{yamlText(f.Prefix), f.Revision, map[yamlText]any{}, map[yamlText]any{}}
-	for key, text := range f.Values {
-		var value any = yamlText(text)
-		if !IsText(text) {
-			value = binary{base64.StdEncoding.EncodeToString([]byte(text))}
-		}
-		if IsText(key) {
-			file.Keys[yamlText(key)] = value
-		} else {
-			file.Base64Keys[yamlText(base64.StdEncoding.EncodeToString([]byte(key)))] = value
-		}
-	}
-	var out bytes.Buffer
-	if asJSON {
-		encoder := json.NewEncoder(&out)
-		encoder.SetEscapeHTML(false)
-		encoder.SetIndent("", "  ")
-		err := encoder.Encode(file)
-		return out.Bytes(), err
-	}
-	encoder := yaml.NewEncoder(&out)
-	encoder.SetIndent(2)
-	err := errors.Join(encoder.Encode(file), encoder.Close())
-	return out.Bytes(), err
 }
 
 // ReadText reads a file of at most limit bytes that any editor has saved.
@@ -115,6 +67,20 @@ func ReadText(path string, limit int64) ([]byte, error) {
 	}
 	defer file.Close()
 	return ReadAllText(file, limit)
+}
+
+// Read reads and parses a file for load, which gzip or zstd may have compressed. name is used only in errors.
+func Read(file io.Reader, name string) (*File, error) {
+	unpacked, err := decompress.NewReader(file, name)
+	if err != nil {
+		return nil, err
+	}
+	defer unpacked.Close()
+	text, err := ReadAllText(unpacked, MaxBytes)
+	if err != nil {
+		return nil, err
+	}
+	return Parse(text)
 }
 
 // ReadAllText is like ReadText, for a stream.
@@ -144,6 +110,9 @@ func Parse(text []byte) (*File, error) {
 			return parseForeign(text, response.More)
 		}
 		parse = func(text []byte) (*yaml.Node, error) { return newJSONReader(text).node() }
+	}
+	if err := checkComplete(text); err != nil {
+		return nil, err
 	}
 	root, err := parse(text)
 	if err != nil {

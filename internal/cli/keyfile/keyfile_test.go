@@ -30,10 +30,10 @@ func TestKeyFileRoundTrip(t *testing.T) {
 			want.Values[servertest.AwkwardText(r)] = servertest.AwkwardText(r)
 		}
 		delete(want.Values, "")
-		written, err := want.Encode(i%3 == 0)
-		if err != nil {
-			t.Fatal(err)
+		if i%50 == 0 { // YAML needs another syntax for a long name
+			want.Values[strings.Repeat("k", 990+r.IntN(50))+servertest.AwkwardText(r)] = servertest.AwkwardText(r)
 		}
+		written := encode(t, want.Values, i%3 == 0)
 		for name, save := range editors {
 			text, err := ReadAllText(bytes.NewReader(save(string(written))), MaxBytes)
 			if err != nil {
@@ -56,6 +56,10 @@ func TestKeyFileAsTyped(t *testing.T) {
 		"prefix: /\nkeys:\n  /a: b ! &c":                           "b ! &c",
 		`[{"key":"/a","flags":0,"value":"Yg=="}]`:                  "b",
 		`[{"key":"L2E=","mod_revision":"2","value":"Yg=="}]`:       "b",
+		`[{"key":"/a","value":"Yg==","namespace":"x"}]`:            "b",
+		`[{"key":"/a","flags":0,"value":""}]`:                      "",
+		`[{"Key":"/a","Flags":0,"Value":null}]`:                    "",
+		`[{"key":"L2E=","mod_revision":2}]`:                        "",
 		`{"prefix": "/", "keys": {"\/a": 1.50}}`:                   "1.50",
 		"{\t\"prefix\":\"\",\"keys\":{\"/a\":\"\\ud83d\\ude00\"}}": "😀",
 	} {
@@ -71,25 +75,27 @@ func TestKeyFileAsTyped(t *testing.T) {
 		"prefix: /\nkeys:\n  /a: #00ff00":    "line 3: the key \"/a\": a value must be a text",
 		"prefix: /\nkeys:\n  /a: &x":         "line 3: YAML drops",
 		"prefix: /\nkeys:\n  /a: &copy 2026": "line 3: YAML drops",
-		"prefix: /\r\nkeys:\r\n  /é😀: ! important":    "line 3: YAML drops",
-		"prefix: /\rkeys: {/a: &x ! b, /b: *x}":       "line 2: YAML drops",
-		"prefix: /\nkeys:\n  ! /a: b":                 "line 3: YAML drops",
-		`{"header":{},"count":3}`:                     "no values",
-		`[]`:                                          "no values",
-		`[1]`:                                         "a JSON number has no place",
-		`[{"key":"YQ==","mod_revision":2}]`:           "no values",
-		`[{"key":"YQ==","value":"YQ=="}]`:             "an entry needs",
-		`[{"key":"a","flags":0,"value":"a b"}]`:       "illegal base64",
-		"prefix: /\nkeys:":                            "line 2: expected names",
-		"prefix: /\nkeys: {}\n/a: b":                  "line 3: the field \"/a\" is unknown",
-		"prefix: /\nkeys:\n  /a: 1\n  /a: 2":          "line 4: the name \"/a\" is there twice",
-		"prefix: /\nkeys:\n  a: 1":                    "must begin with the prefix",
-		"prefix: /\nkeys:\n  /a: {b: c}":              "must be a text",
-		"prefix: /\nkeys:\n  /a: !secret x":           "line 3: YAML drops",
-		"prefix: /\nkeys:\n  /a: {base64: '?'}":       "illegal base64",
-		"prefix: /\nkeys: {}\n---\nprefix: /":         "more than one document",
-		"{\"prefix\":\"/\",\n\"keys\":{\"/a\":null}}": "line 2: the key \"/a\"",
-		"{\"prefix\":\"/\",\n\"keys\":{":              "line 2: unexpected end",
+		"prefix: /\r\nkeys:\r\n  /é😀: ! important": "line 3: YAML drops",
+		"prefix: /\rkeys: {/a: &x ! b, /b: *x}":    "line 2: YAML drops",
+		"prefix: /\nkeys:\n  ! /a: b":              "line 3: YAML drops",
+		`{"header":{},"count":3}`:                  "no keys",
+		`[]`:                                       "no keys",
+		`[1]`:                                      "a JSON number has no place",
+		`[{"key":"/a","val":"x"}]`:                 `needs "value"`,
+		`[{"key":"/a","value":"true"}]`:            "does not decode to text",
+		`[{"key":"a.","value":"","namespace":"x"},{"key":"b.","value":""}]`: `"default/default", and the first key from "default/x"`,
+		`[{"key":"YQ==","value":"YQ=="}]`:                                   "an entry needs",
+		`[{"key":"a","flags":0,"value":"a b"}]`:                             "illegal base64",
+		"prefix: /\nkeys:":                                                  "line 2: expected names",
+		"prefix: /\nkeys: {}\n/a: b":                                        "line 3: the field \"/a\" is unknown",
+		"prefix: /\nkeys:\n  /a: 1\n  /a: 2":                                "line 4: the name \"/a\" is there twice",
+		"prefix: /\nkeys:\n  a: 1":                                          "must begin with the prefix",
+		"prefix: /\nkeys:\n  /a: {b: c}":                                    "must be a text",
+		"prefix: /\nkeys:\n  /a: !secret x":                                 "line 3: YAML drops",
+		"prefix: /\nkeys:\n  /a: {base64: '?'}":                             "illegal base64",
+		"prefix: /\nkeys: {}\n---\nprefix: /":                               "more than one document",
+		"{\"prefix\":\"/\",\n\"keys\":{\"/a\":null}}":                       "line 2: the key \"/a\"",
+		"{\"prefix\":\"/\",\n\"keys\":{":                                    "line 2: unexpected end",
 	} {
 		if _, err := Parse([]byte(text)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want %s", text, err, want)

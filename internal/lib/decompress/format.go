@@ -37,7 +37,8 @@ var formats = []format{
 	{"PK\x03\x04", 0, "a zip archive", "unzip"},
 	{"7z\xbc\xaf\x27\x1c", 0, "a 7-Zip archive", "7z x"},
 	{"Rar!\x1a\x07", 0, "a RAR archive", "unrar x"},
-	{"ustar", 257, "a tar archive", "tar -xf"},
+	{"ustar\x00", 257, "a tar archive", "tar -xf"},   // with the zero, which no text has
+	{"ustar  \x00", 257, "a tar archive", "tar -xf"}, // of GNU
 	{"age-encryption.org/", 0, "encrypted by age", "age -d"},
 	{"-----BEGIN AGE ENCRYPTED FILE", 0, "encrypted by age", "age -d"},
 	{"-----BEGIN PGP MESSAGE", 0, "encrypted by gpg", "gpg -d"},

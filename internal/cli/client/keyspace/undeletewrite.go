@@ -41,6 +41,17 @@ func (w *keyWrite) op(options ...clientv3.OpOption) clientv3.Op {
 	return clientv3.OpPut(w.key, string(w.to.Value), append(options, clientv3.WithLease(clientv3.LeaseID(w.to.Lease)))...)
 }
 
+// unchanged is the condition of the write.
+func (w *keyWrite) unchanged() clientv3.Cmp {
+	return clientv3.Compare(clientv3.ModRevision(w.key), "=", w.modRevision)
+}
+
+// isTooLarge reports whether a smaller request could succeed.
+func isTooLarge(err error) bool {
+	return errors.Is(err, rpctypes.ErrRequestTooLarge) || errors.Is(err, rpctypes.ErrTooManyOps) ||
+		status.Code(err) == codes.ResourceExhausted
+}
+
 // keyWriter executes keyWrites and records their revisions.
 type keyWriter struct {
 	client    *clientv3.Client
@@ -50,9 +61,13 @@ type keyWriter struct {
 	last      []keyWrite    // of the last flush
 	revisions revisionSet
 	written   int
-	conflicts int // keys that somebody else has written
-	unknown   int // keys of a write without an answer
+	conflicts int      // keys that somebody else has written
+	skipped   []string // those keys, in the order of their writes
+	unknown   int      // keys of a write without an answer
 }
+
+// skip records that somebody else has written a key.
+func (w *keyWriter) skip(key string) { w.conflicts, w.skipped = w.conflicts+1, append(w.skipped, key) }
 
 // write restores the keys that the preview has chosen, in transactions of limited size, and prints the command that
 // undoes this.
@@ -132,10 +147,10 @@ func (w *keyWriter) commit(ctx context.Context, writes []keyWrite) error {
 	var compares []clientv3.Cmp
 	var ops []clientv3.Op
 	for _, one := range writes {
-		compares, ops = append(compares, clientv3.Compare(clientv3.ModRevision(one.key), "=", one.modRevision)), append(ops, one.op())
+		compares, ops = append(compares, one.unchanged()), append(ops, one.op())
 	}
 	r, err := w.send(ctx, clientv3.OpTxn(compares, ops, nil), len(ops))
-	tooLarge := errors.Is(err, rpctypes.ErrRequestTooLarge) || errors.Is(err, rpctypes.ErrTooManyOps) || status.Code(err) == codes.ResourceExhausted
+	tooLarge := isTooLarge(err)
 	switch {
 	case err == nil && r.Txn().Succeeded:
 		w.written += len(ops)
@@ -151,7 +166,7 @@ func (w *keyWriter) commit(ctx context.Context, writes []keyWrite) error {
 	case tooLarge && writes[0].to != nil:
 		return w.putWithoutTxn(ctx, writes[0])
 	case err == nil:
-		w.conflicts++
+		w.skip(writes[0].key)
 	}
 	return err
 }
@@ -165,7 +180,7 @@ func (w *keyWriter) putWithoutTxn(ctx context.Context, one keyWrite) error {
 		return err
 	}
 	if len(now.Kvs) == 0 && one.modRevision != 0 || len(now.Kvs) > 0 && now.Kvs[0].ModRevision != one.modRevision {
-		w.conflicts++
+		w.skip(one.key)
 		return nil
 	}
 	// Without WithPrevKV the request is no larger than the one that has written the value.
@@ -184,7 +199,7 @@ func (w *keyWriter) putWithoutTxn(ctx context.Context, one keyWrite) error {
 		w.revisions.add(revision)
 		return err
 	}
-	w.conflicts++
+	w.skip(one.key)
 	again := keyWriter{client: w.client}
 	return again.commit(ctx, []keyWrite{{key: one.key, modRevision: revision, to: theirs}})
 }

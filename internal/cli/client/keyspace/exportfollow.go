@@ -1,0 +1,232 @@
+package keyspace
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/connectivity"
+	"google.golang.org/grpc/status"
+
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/connect"
+	"holdfast/internal/cli/keydir"
+)
+
+const (
+	// After a change, the prefix is read when it has been quiet for quietTime, but after maxSettleTime at the latest.
+	quietTime     = 200 * time.Millisecond
+	maxSettleTime = 2 * time.Second
+	// rereadInterval is how often the prefix is read without a known change. That covers all that a watch can miss.
+	rereadInterval = time.Minute
+	// retryPause comes after a read without an answer, and after a watch that has ended.
+	retryPause = time.Second
+	// The pauses between attempts of a failed command, or of an update that fails for a lasting reason, double up to maxPause.
+	maxPause = time.Minute
+)
+
+// follower is export --follow. Only a read of the whole prefix decides what is written. The watch merely says when to
+// read, so no missed or repeated event can make the files wrong.
+type follower struct {
+	*folderExport
+	client  *clientv3.Client // nil until the login has worked, and after a failed read
+	hasRead bool             // the settings have worked once
+	problem string           // why the files may be outdated, as it was last reported
+
+	updatePause time.Duration // after the last update that has failed for a lasting reason
+	reloadPause time.Duration // after the last failure of the command
+	reloadAt    time.Time     // when the command is due again
+	failedFor   string        // the version for which it has failed
+}
+
+// run follows the prefix until ctx ends. Once it has read the prefix, no error ends it.
+func (f *follower) run(ctx context.Context) error {
+	defer f.disconnect()
+	for ctx.Err() == nil {
+		revision, err := f.connectAndUpdate(ctx)
+		f.hasRead = f.hasRead || revision != 0
+		if ctx.Err() != nil {
+			break
+		}
+		if err != nil && !f.hasRead && !isPassing(err) { // such as a wrong password, which only the user can mend
+			return f.connector.WrapError(err, f.connector.Timeout)
+		}
+		f.report(ctx, err)
+		wait := min(f.pauseAfter(err), f.reloadIfDue(ctx))
+		if revision == 0 {
+			// The next attempt logs in anew. A restored etcd never answers a request with a token from before.
+			f.disconnect()
+			sleep(ctx, wait)
+		} else {
+			f.awaitChange(ctx, revision, wait)
+		}
+	}
+	return nil
+}
+
+func (f *follower) disconnect() {
+	if f.client != nil {
+		f.client.Close()
+		f.client = nil
+	}
+}
+
+func (f *follower) connectAndUpdate(ctx context.Context) (revision int64, err error) {
+	if f.client == nil {
+		if f.client, err = f.connector.Open(f.connector.Spec.Endpoints...); err != nil {
+			return 0, err
+		}
+	}
+	if f.hasRead {
+		return f.update(ctx, f.client)
+	}
+	err = f.connector.FailFast(ctx, f.client, func(ctx context.Context) (err error) {
+		revision, err = f.update(ctx, f.client)
+		return err
+	})
+	return revision, err
+}
+
+// isPassing reports whether an error of the cluster can end without the user.
+func isPassing(err error) bool {
+	code := status.Code(err)
+	if known, ok := errors.AsType[rpctypes.EtcdError](err); ok {
+		code = known.Code()
+	}
+	switch code {
+	case codes.Unavailable, codes.DeadlineExceeded, codes.Canceled, codes.ResourceExhausted, codes.OutOfRange:
+		return true
+	}
+	return errors.Is(err, context.DeadlineExceeded)
+}
+
+// report says when the files stop following the prefix, and when they do again. It does not repeat itself.
+func (f *follower) report(ctx context.Context, err error) {
+	problem := ""
+	switch {
+	case err == nil:
+	case errors.Is(err, keydir.ErrRefused):
+		problem = err.Error()
+	case isPassing(err):
+		problem = "the prefix cannot be read at present, so the files stay as they are"
+	default:
+		problem = "the files stay as they are: " + connect.PlainError(ctx, withoutPath(err)).Error()
+	}
+	switch {
+	case problem == f.problem:
+	case err == nil:
+		fmt.Fprintln(f.cmd.ErrOrStderr(), "The files follow the prefix again.")
+	case isPassing(err):
+		cmdline.Warn(f.cmd, "%s: %v.", problem, connect.PlainError(ctx, err))
+	default:
+		cmdline.Warn(f.cmd, "%s.", problem)
+	}
+	f.problem = problem
+}
+
+// withoutPath returns the cause of a failure of the disk, whose text is the same in each attempt.
+func withoutPath(err error) error {
+	if failure, ok := errors.AsType[*fs.PathError](err); ok {
+		return failure.Err
+	}
+	return err
+}
+
+// pauseAfter returns how long to wait after an update, unless the prefix changes.
+func (f *follower) pauseAfter(err error) time.Duration {
+	switch {
+	case err == nil, errors.Is(err, keydir.ErrRefused): // only a change can cure a refusal
+		f.updatePause = 0
+		return rereadInterval
+	case isPassing(err):
+		return retryPause
+	}
+	f.updatePause = longerPause(f.updatePause)
+	return f.updatePause
+}
+
+func longerPause(last time.Duration) time.Duration { return min(max(2*last, retryPause), maxPause) }
+
+// reloadIfDue runs the command if the current version needs it, and returns how soon it must be called again.
+func (f *follower) reloadIfDue(ctx context.Context) time.Duration {
+	if !f.needsReload() {
+		return rereadInterval
+	}
+	if version := f.dir.Version(); version != f.failedFor { // a new version may be the cure
+		f.failedFor, f.reloadPause, f.reloadAt = version, 0, time.Time{}
+	}
+	if wait := time.Until(f.reloadAt); wait > 0 {
+		return wait
+	}
+	err := f.reload(ctx)
+	if err == nil || ctx.Err() != nil {
+		return rereadInterval
+	}
+	f.reloadPause = longerPause(f.reloadPause)
+	f.reloadAt = time.Now().Add(f.reloadPause)
+	cmdline.Warn(f.cmd, "%v. The next attempt is in %v.", err, f.reloadPause)
+	return f.reloadPause
+}
+
+// awaitChange returns when the prefix should be read again: once its changes after revision have settled, after its
+// watch has ended, or after limit.
+func (f *follower) awaitChange(ctx context.Context, revision int64, limit time.Duration) {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	changes := f.changesAfter(ctx, revision)
+	select {
+	case <-changes:
+	case <-ctx.Done():
+		return
+	}
+	for settled := time.After(maxSettleTime); ; {
+		select {
+		case <-changes:
+			continue
+		case <-time.After(quietTime):
+		case <-settled:
+		case <-ctx.Done():
+		}
+		return
+	}
+}
+
+// changesAfter returns a channel that gets a value whenever the prefix may have changed, until ctx ends.
+func (f *follower) changesAfter(ctx context.Context, revision int64) <-chan struct{} {
+	changes := make(chan struct{}, 1)
+	notify := func() {
+		select {
+		case changes <- struct{}{}:
+		default:
+		}
+	}
+	client := f.client
+	go func() { // Watch itself waits for a member
+		for range client.Watch(clientv3.WithRequireLeader(ctx), f.prefix, clientv3.WithPrefix(), clientv3.WithRev(revision+1)) {
+			notify()
+		}
+		sleep(ctx, retryPause) // a watch that is always refused must not make the reads spin
+		notify()
+	}()
+	go func() {
+		// If no member is left, the cluster may come back from a backup. The watch would then resume in silence, and
+		// wait for a revision of the future.
+		if client.ActiveConnection().WaitForStateChange(ctx, connectivity.Ready) {
+			notify()
+		}
+	}()
+	return changes
+}
+
+// sleep waits until the time has passed or ctx has ended.
+func sleep(ctx context.Context, d time.Duration) {
+	select {
+	case <-ctx.Done():
+	case <-time.After(d):
+	}
+}

@@ -1,0 +1,184 @@
+package keyspace
+
+import (
+	"bufio"
+	"context"
+	"crypto/sha256"
+	"encoding/binary"
+	"encoding/hex"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/keydir"
+)
+
+// emptyPlan is the name of a plan without changes.
+const emptyPlan = "none"
+
+// planName matches the names of plans.
+var planName = regexp.MustCompile(`^([0-9a-f]{16}|` + emptyPlan + `)$`)
+
+// keyState is what the name of a plan says about a key, before or after its change. The zero value is an absent key.
+type keyState struct {
+	exists, leased bool
+	size           int
+	sum            [sha256.Size]byte
+}
+
+func stateOf(kv *mvccpb.KeyValue) keyState {
+	if kv == nil {
+		return keyState{}
+	}
+	return keyState{exists: true, leased: kv.Lease != 0, size: len(kv.Value), sum: sha256.Sum256(kv.Value)}
+}
+
+// change is one write of a plan.
+type change struct {
+	keyWrite
+	before, after keyState
+	replaced      []byte // the value that a put replaces, for the preview
+}
+
+// loadPlan has the writes that give keys their wanted values.
+type loadPlan struct {
+	prefix   string
+	revision int64    // at which the keys were read
+	changes  []change // in the order of their keys
+
+	created, changed, deleted int
+	kept                      int  // keys with the prefix that are not in the source, and stay
+	rewritten                 int  // in an undo, the keys that somebody has changed since the load
+	onlyOwnKeys               bool // the user may not read the whole prefix
+}
+
+// add plans to give a key the value, which differs from the current one. current is nil for a key that is absent. A
+// key keeps its lease.
+func (p *loadPlan) add(key string, current *mvccpb.KeyValue, value []byte) {
+	to := &mvccpb.KeyValue{Value: value, Lease: current.GetLease()}
+	p.changes = append(p.changes, change{keyWrite: keyWrite{key: key, modRevision: current.GetModRevision(), to: to},
+		before: stateOf(current), after: stateOf(to), replaced: current.GetValue()})
+	if current == nil {
+		p.created++
+	} else {
+		p.changed++
+	}
+}
+
+// addDeletion plans to delete a key.
+func (p *loadPlan) addDeletion(current *mvccpb.KeyValue) {
+	write := keyWrite{key: string(current.Key), modRevision: current.ModRevision}
+	p.changes = append(p.changes, change{keyWrite: write, before: stateOf(current)})
+	p.deleted++
+}
+
+// name returns a hash of all that a reviewer approves: the prefix, the number of transactions, and each change with its
+// old and new value. It has no revision, so a write that changes none of these leaves it valid.
+func (p *loadPlan) name() string {
+	if len(p.changes) == 0 {
+		return emptyPlan
+	}
+	hash := sha256.New()
+	out := bufio.NewWriter(hash) // a hash cannot fail
+	fmt.Fprintf(out, "%q %d\n", p.prefix, len(p.steps()))
+	var b []byte
+	for i := range p.changes {
+		c := &p.changes[i]
+		b = append(binary.AppendUvarint(b[:0], uint64(len(c.key))), c.key...)
+		b = append(append(b, c.before.sum[:]...), c.after.sum[:]...) // the sum of an absent key is zeros
+		if c.before.leased {
+			b = append(b, 'L')
+		} else {
+			b = append(b, '-')
+		}
+		_, _ = out.Write(b)
+	}
+	_ = out.Flush()
+	return hex.EncodeToString(hash.Sum(nil)[:8])
+}
+
+// wantedKeys is what a file or a folder asks of a prefix.
+type wantedKeys struct {
+	prefix string
+	values map[string]string
+	keys   []string // of values, in order
+	prune  bool     // other keys are deleted, unless they have a lease
+
+	tree          *keydir.Tree // nil for a file
+	mayBeKeysOnly bool         // see keyfile.File
+}
+
+func newWantedKeys(prefix string, values map[string]string, prune bool) *wantedKeys {
+	return &wantedKeys{prefix: prefix, values: values, keys: slices.Sorted(maps.Keys(values)), prune: prune}
+}
+
+// plan compares the stored keys with the wanted ones. It reads the whole prefix if it must know the other keys, or if
+// that is the cheaper way. Otherwise it reads only the wanted keys: the prefix of a dump is often the whole store.
+func (w *wantedKeys) plan(ctx context.Context, r keyReader) (*loadPlan, error) {
+	needsAll := w.prune || w.tree != nil
+	stored, revision, err := r.count(ctx, w.prefix, 0)
+	if err != nil && (needsAll || !isDenied(err)) {
+		return nil, err
+	}
+	p := &loadPlan{prefix: w.prefix, revision: revision, onlyOwnKeys: err != nil}
+	rest, found := w.keys, 0 // the wanted keys that the read has not reached, and those that exist
+	createUpTo := func(end []byte) {
+		for ; len(rest) > 0 && (end == nil || rest[0] < string(end)); rest = rest[1:] {
+			p.add(rest[0], nil, []byte(w.values[rest[0]]))
+		}
+	}
+	visit := func(kv *mvccpb.KeyValue) error {
+		if createUpTo(kv.Key); len(rest) == 0 || rest[0] != string(kv.Key) {
+			return w.planOther(p, kv)
+		}
+		rest, found = rest[1:], found+1
+		return w.planListed(p, kv)
+	}
+	if needsAll || !p.onlyOwnKeys && stored <= 2*int64(len(w.keys)) {
+		err = r.eachWithPrefix(ctx, w.prefix, revision, visit)
+	} else {
+		p.revision, err = r.eachOf(ctx, w.keys, revision, visit)
+	}
+	if err != nil {
+		return nil, err
+	}
+	createUpTo(nil)
+	if !p.onlyOwnKeys {
+		p.kept = int(stored) - found - p.deleted
+	}
+	return p, nil
+}
+
+// planListed plans for a stored key that has a wanted value.
+func (w *wantedKeys) planListed(p *loadPlan, kv *mvccpb.KeyValue) error {
+	value := w.values[string(kv.Key)]
+	switch {
+	case value == string(kv.Value):
+	case w.mayBeKeysOnly:
+		return &cmdline.Error{Code: cmdline.ExitBadInput,
+			Err:  fmt.Errorf("the file has no values, and would empty the key %q", kv.Key),
+			Hint: `Nothing was changed. Write the file again without --keys-only, or with "holdfast export".`}
+	default:
+		p.add(string(kv.Key), kv, []byte(value))
+	}
+	return nil
+}
+
+// planOther plans for a stored key that is not wanted.
+func (w *wantedKeys) planOther(p *loadPlan, kv *mvccpb.KeyValue) error {
+	switch {
+	case kv.Lease != 0:
+	case w.prune:
+		p.addDeletion(kv)
+	case w.tree != nil:
+		if err := w.tree.CheckBeside(string(kv.Key)); err != nil {
+			return &cmdline.Error{Code: cmdline.ExitBadInput, Err: err,
+				Hint: "Nothing was changed. Delete that key, or load with --delete."}
+		}
+	}
+	return nil
+}

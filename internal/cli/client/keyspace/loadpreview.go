@@ -1,0 +1,112 @@
+package keyspace
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+	"strings"
+
+	"holdfast/internal/cli/output"
+	"holdfast/internal/cli/terminal"
+	"holdfast/internal/lib/shell"
+)
+
+// preview shows each change with the lines of the value that differ, and the command that makes exactly these changes.
+func (l *loading) preview(p *loadPlan) error {
+	s := &terminal.Writer{Out: l.cmd.OutOrStdout()}
+	changes := []output.Object{}
+	for i := range p.changes {
+		c := &p.changes[i]
+		if output.WantsJSON(l.cmd) {
+			changes = append(changes, output.Object{"change": c.verb(), "key": []byte(c.key)})
+			continue
+		}
+		s.Printf("%s %s\n", c.verb(), shell.Text(c.key))
+		c.printLines(s)
+		if l.form == fromFolder && c.onlyLastNewline() {
+			s.Printf("  Only the newline at the end differs: a file is stored byte for byte.\n")
+		}
+	}
+	if s.Err != nil {
+		return s.Err
+	}
+	name, steps := p.name(), len(p.steps())
+	result := p.counts()
+	result["changes"], result["plan"], result["transactions"] = changes, name, steps
+	var advice string
+	if name != emptyPlan {
+		result["next"] = l.line(l.words(name))
+		advice = fmt.Sprintf("To make exactly these changes:\n%s\n", result["next"])
+	}
+	if steps > 1 {
+		advice = fmt.Sprintf("It takes %d transactions, and readers can see the steps between them.\n", steps) + advice
+	}
+	if p.rewritten > 0 {
+		advice = fmt.Sprintf("This overwrites later changes of %s.\n", shell.Count(p.rewritten, "key")) + advice
+	}
+	return l.report(result, advice, "A load would create %s, change %d and delete %d.%s\n",
+		terminal.Count(l.cmd, p.created, "key"), p.changed, p.deleted, l.describeKept(p))
+}
+
+// report prints a result, and advice after it. Scripts compare the standard output of a plain load of a file, so its
+// advice goes to the standard error.
+func (l *loading) report(result output.Object, advice, format string, args ...any) error {
+	if err := output.Result(l.cmd, result, format, args...); err != nil || output.WantsJSON(l.cmd) {
+		return err
+	}
+	out := l.cmd.OutOrStdout()
+	if l.isPlain() {
+		out = l.cmd.ErrOrStderr()
+	}
+	_, err := fmt.Fprint(out, advice)
+	return err
+}
+
+func (p *loadPlan) counts() output.Object {
+	return output.Object{"created": p.created, "changed": p.changed, "deleted": p.deleted, "kept": p.kept}
+}
+
+func (l *loading) describeKept(p *loadPlan) string {
+	switch {
+	case p.kept == 0:
+		return ""
+	case l.form == fromFolder:
+		return fmt.Sprintf(" Keys that have no file and stay: %d.", p.kept)
+	}
+	return fmt.Sprintf(terminal.Wording(l.cmd, " Keys that are not in the file and stay: %d.",
+		" %d keys that are not in the file stay."), p.kept)
+}
+
+func (c *change) verb() string {
+	switch {
+	case !c.after.exists:
+		return "delete"
+	case !c.before.exists:
+		return "create"
+	}
+	return "change"
+}
+
+// printLines prints the lines of the old and the new value, without those at either end that are the same.
+func (c *change) printLines(s *terminal.Writer) {
+	old := slices.Collect(strings.Lines(string(c.replaced)))
+	now := slices.Collect(strings.Lines(string(c.to.GetValue())))
+	for len(old) > 0 && len(now) > 0 && old[0] == now[0] {
+		old, now = old[1:], now[1:]
+	}
+	for len(old) > 0 && len(now) > 0 && old[len(old)-1] == now[len(now)-1] {
+		old, now = old[:len(old)-1], now[:len(now)-1]
+	}
+	for _, line := range old {
+		s.Printf("  - %q\n", line)
+	}
+	for _, line := range now {
+		s.Printf("  + %q\n", line)
+	}
+}
+
+// onlyLastNewline reports whether an editor's newline at the end of a file is the whole change.
+func (c *change) onlyLastNewline() bool {
+	trim := func(value []byte) []byte { return bytes.TrimRight(value, "\r\n") }
+	return c.before.exists && c.after.exists && bytes.Equal(trim(c.replaced), trim(c.to.Value))
+}

@@ -1,0 +1,142 @@
+package keyspace
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/keyfile"
+)
+
+// undoneLoad is the load that --undo takes back. Only ordinary reads at earlier revisions find its changes, so it also
+// works against an etcd.
+type undoneLoad struct {
+	prefix    string
+	revisions revisionSet
+}
+
+// pastChange is a key that the load has changed.
+type pastChange struct {
+	before *mvccpb.KeyValue // nil if the load has created it
+	after  keyState
+}
+
+// plan returns the writes that give the keys of the load their earlier state. Other keys stay as they are.
+func (u *undoneLoad) plan(ctx context.Context, r keyReader) (*loadPlan, error) {
+	keys, past, err := u.readChanges(ctx, r)
+	if err != nil {
+		return nil, u.explain(err)
+	}
+	p := &loadPlan{prefix: u.prefix}
+	next := 0
+	absentUpTo := func(end []byte) {
+		for ; next < len(keys) && (end == nil || keys[next] < string(end)); next++ {
+			past[next].planUndo(p, keys[next], nil)
+		}
+	}
+	p.revision, err = r.eachOf(ctx, keys, 0, func(kv *mvccpb.KeyValue) error {
+		absentUpTo(kv.Key)
+		past[next].planUndo(p, keys[next], kv)
+		next++
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	absentUpTo(nil)
+	return p, nil
+}
+
+// planUndo plans to take back the change of one key. current is nil if the key is absent now.
+func (c *pastChange) planUndo(p *loadPlan, key string, current *mvccpb.KeyValue) {
+	switch {
+	case sameValue(c.before, current):
+		return
+	case c.before == nil:
+		p.addDeletion(current)
+	case current == nil && c.before.Lease != 0:
+		return // without its lease it would stay for ever
+	default:
+		p.add(key, current, c.before.Value)
+	}
+	if stateOf(current) != c.after {
+		p.rewritten++
+	}
+}
+
+func sameValue(a, b *mvccpb.KeyValue) bool {
+	return (a == nil) == (b == nil) && bytes.Equal(a.GetValue(), b.GetValue())
+}
+
+// readChanges compares the prefix before the load's first revision with that at its last.
+//
+// Others may have written between the steps of a load. Their puts are left out by their revisions. Their deletions
+// cannot be told from the load's, but they change the name of the plan, so the printed line stops at them.
+func (u *undoneLoad) readChanges(ctx context.Context, r keyReader) (keys []string, changes []pastChange, err error) {
+	older := r.pager(u.prefix, u.revisions[0].first-1)
+	newer := r.pager(u.prefix, u.revisions[len(u.revisions)-1].last)
+	for {
+		before, err := older.Peek(ctx)
+		if err != nil {
+			return nil, nil, err
+		}
+		after, err := newer.Peek(ctx)
+		if err != nil || before == nil && after == nil {
+			return keys, changes, err
+		}
+		if before != nil && after != nil { // only the lower key is compared in this round
+			switch order := bytes.Compare(before.Key, after.Key); {
+			case order < 0:
+				after = nil
+			case order > 0:
+				before = nil
+			}
+		}
+		var key []byte
+		if before != nil {
+			key = before.Key
+			older.Skip()
+		}
+		if after != nil {
+			key = after.Key
+			newer.Skip()
+		}
+		if !sameValue(before, after) && (after == nil || u.revisions.has(after.ModRevision)) {
+			keys, changes = append(keys, string(key)), append(changes, pastChange{before, stateOf(after)})
+		}
+	}
+}
+
+// explain adds advice to the error of a read at the load's revisions.
+func (u *undoneLoad) explain(err error) error {
+	if !errors.Is(err, rpctypes.ErrCompacted) && !errors.Is(err, rpctypes.ErrFutureRev) {
+		return err
+	}
+	return &cmdline.Error{Code: cmdline.ExitFailed,
+		Err: fmt.Errorf("the cluster does not have the keys before and after that load: %w", err),
+		Hint: `Nothing was changed. A compaction or a restore removes revisions. Load the earlier files instead, for ` +
+			`example after "git revert". "holdfast undelete --from" reads earlier keys from an archive or a backup.`}
+}
+
+// undoWords returns the arguments of the command that takes back the changes that were written in the revisions. It
+// returns nil if that command could not read or name the prefix.
+//
+// The name of the plan comes from the changes, and not from another read: that could see a later write, and approve
+// that the undo overwrites it.
+func (p *loadPlan) undoWords(written []change, revisions revisionSet) []string {
+	if len(written) == 0 || p.onlyOwnKeys || !keyfile.IsText(p.prefix) {
+		return nil
+	}
+	reverse := loadPlan{prefix: p.prefix, changes: make([]change, 0, len(written))}
+	for _, c := range written {
+		if c.after.exists || !c.before.leased { // as in planUndo
+			reverse.changes = append(reverse.changes, change{keyWrite: keyWrite{key: c.key}, before: c.after, after: c.before})
+		}
+	}
+	return loadWords(revisions.flags("--undo"), []string{p.prefix}, "--if-plan="+reverse.name())
+}
