@@ -56,6 +56,8 @@ func AddTo(root *cobra.Command, v connect.Version, archives ...connect.OpenArchi
 	commands := append(etcdctlCommands(f), browse.LsCommand(f), browse.FindCommand(f), browse.DuCommand(f), browse.TopCommand(f), browse.CanCommand(f), keyspace.HistoryCommand(f), keyspace.UndeleteCommand(f), backups.BackupCommand(f), migration.VerifyCommand(f), migration.FollowCommand(f), access.AuditCommand(f), members.UpgradeCommand(f), manCommand(f),
 		keyspace.EditCommand(f), keyspace.ExportCommand(f), keyspace.LoadCommand(f), f.ContextCommand(),
 		tenants.Command(f))
+	commands = append(commands, leases.OwnLockCommand(f), leases.UnlockCommand(f), leases.OwnElectCommand(f),
+		leases.RegisterCommand(f))
 	addCompletions(f, commands)
 	for _, c := range commands {
 		if cmdline.NeedsCluster(c) {
@@ -91,6 +93,7 @@ func Main(v connect.Version, args []string, stdin io.Reader, stdout, stderr io.W
 	f.Globals.RegisterEtcdctl(root.PersistentFlags())
 	cmdline.CompleteWith(root, "write-out", output.Formats...)
 	root.AddCommand(etcdctlCommands(f)...)
+	root.AddCommand(leases.LockCommand(f), leases.ElectCommand(f))
 	root.SetUsageFunc(cmdline.Usage)
 	root.SetFlagErrorFunc(cmdline.BadFlag)
 	root.SetArgs(args)
@@ -144,7 +147,7 @@ func valueOfFlag(line []string, flag string) (value string) {
 	return value
 }
 
-// etcdctlCommands returns the commands that etcdctl has, too.
+// etcdctlCommands returns the commands that etcdctl has, too, except those that differ between the two programs.
 func etcdctlCommands(f *connect.Program) []*cobra.Command {
 	return []*cobra.Command{
 		keyspace.GetCommand(f),
@@ -153,8 +156,6 @@ func etcdctlCommands(f *connect.Program) []*cobra.Command {
 		keyspace.TxnCommand(f),
 		keyspace.CompactionCommand(f),
 		leases.LeaseCommand(f),
-		leases.LockCommand(f),
-		leases.ElectCommand(f),
 		keyspace.WatchCommand(f),
 		members.EndpointCommand(f),
 		members.MemberCommand(f),

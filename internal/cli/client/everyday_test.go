@@ -212,7 +212,7 @@ func TestEdit(t *testing.T) {
 	edit("true").is(t, 1, "binary")
 }
 
-// TestLostLock: a job that has lost its lock is never reported as a success, except under the name etcdctl.
+// TestLostLock: a job that has lost its lock is never reported as a success.
 func TestLostLock(t *testing.T) {
 	t.Setenv("HOLDFASTCTL_COMMAND_TIMEOUT", "1m")
 	t.Setenv("HOLDFASTCTL_ENDPOINTS", servertest.Start(t).Endpoint())
@@ -231,9 +231,10 @@ func TestLostLock(t *testing.T) {
 	job("holdfast", "true").is(t, 0)
 	job("holdfast", servertest.Binary(t)+` lock inner -- sh -c 'test "${ETCD_LOCK_KEY%/*}" = inner'`).is(t, 0)
 	job("holdfast", revoke).is(t, 1, "Warning: the lock is lost", "lost while the command ran")
-	job("holdfast", revoke+"; exit 7").is(t, 7, "the lock is lost")
-	job("holdfast", revoke+"; exec sleep 3600", "--stop-when-lost").is(t, 1, "lost while the command ran")
-	job("etcdctl", revoke).is(t, 0, "the lock is lost")
+	job("holdfast", revoke+"; exit 7", "--stop-when-lost=false").is(t, 7, "the lock is lost")
+	job("holdfast", revoke+"; exec sleep 3600").is(t, 1, "lost while the command ran")
+	job("etcdctl", revoke+"; exec sleep 3600", "--stop-when-lost").is(t, 1, "lost while the command ran")
+	job("etcdctl", revoke+"; sleep 0.3; echo ran on >&2").is(t, 1, "the lock is lost", "ran on")
 
 	var stderr bytes.Buffer
 	holder := exec.CommandContext(servertest.Within(t), servertest.Binary(t), "lock", "gate")

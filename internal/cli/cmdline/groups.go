@@ -12,7 +12,7 @@ var commandGroups = []struct {
 	commands []string
 }{
 	{"Run a member:", []string{"serve", "dev"}},
-	{"Read and write keys:", []string{"get", "put", "del", "edit", "txn", "watch", "lease", "lock", "elect", "ls", "find", "du", "history", "undelete", "export", "load", "context"}},
+	{"Read and write keys:", []string{"get", "put", "del", "edit", "txn", "watch", "lease", "lock", "unlock", "elect", "register", "ls", "find", "du", "history", "undelete", "export", "load", "context"}},
 	{"Check a cluster:", []string{"status", "events", "doctor", "console", "top", "endpoint", "alarm",
 		"check", "inspect", "hashkv"}},
 	{"Maintain a cluster:", []string{"member", "move-leader", "upgrade", "downgrade", "compaction", "defrag"}},

@@ -6,7 +6,6 @@ import (
 
 	"github.com/spf13/cobra"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/concurrency"
 
 	"holdfast/internal/cli/cmdline"
@@ -14,9 +13,36 @@ import (
 	"holdfast/internal/cli/output"
 )
 
-// ElectCommand returns the command elect.
+// electOptions are the flags of the command elect.
+type electOptions struct {
+	own           bool // the program is holdfast, not etcdctl
+	listen, stdin bool
+	ttl           int
+}
+
+// ElectCommand returns the command elect as the program etcdctl has it.
 func ElectCommand(f *connect.Program) *cobra.Command {
-	var listen bool
+	return electCommand(f, &electOptions{ttl: jobTTL})
+}
+
+// OwnElectCommand returns the command elect that can also run a command.
+func OwnElectCommand(f *connect.Program) *cobra.Command {
+	o := &electOptions{own: true}
+	cmd := electCommand(f, o)
+	cmd.Use = "elect <name> [proposal [-- command arg ...]]"
+	cmd.Long += `
+
+A command after -- runs while the caller leads. It gets the same variables and signals as under lock, and its exit code
+is that of elect. After a lost leadership the exit code is 1, so let a supervisor start elect again.
+
+` + lossHelp
+	cmd.Example += "\n  elect /pay/leader 10.0.0.1:8080 -- ./server"
+	cmdline.TTLVar(cmd.Flags(), &o.ttl, "ttl", jobTTL, "time to live of the lease")
+	cmd.Flags().BoolVar(&o.stdin, "stdin", false, stdinUsage)
+	return cmd
+}
+
+func electCommand(f *connect.Program, o *electOptions) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "elect <name> [proposal]",
 		Short: "Take part in an election, or observe its leader",
@@ -27,34 +53,59 @@ With a proposal the command waits until it is elected, shows its key and proposa
 		Example: `  elect boss "$(hostname)"
   elect boss --listen`,
 	}
-	cmd.Flags().BoolVarP(&listen, "listen", "l", false, "observe the leader instead of taking part")
+	cmd.Flags().BoolVarP(&o.listen, "listen", "l", false, "observe the leader instead of taking part")
 	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
+		var command []string
+		if o.own {
+			args, command = splitCommand(cmd, args)
+		}
 		switch {
 		case len(args) != 1 && len(args) != 2:
 			return cmdline.BadArguments("elect takes one election name argument and an optional proposal argument")
-		case len(args) == 1 && !listen:
+		case len(args) == 1 && !o.listen:
 			return cmdline.BadArguments("no proposal argument but -l not set")
-		case len(args) == 2 && listen:
+		case len(args) == 2 && o.listen:
 			return cmdline.BadArguments("proposal given but -l is set")
+		case o.listen && cmd.Flags().Changed("ttl"):
+			return cmdline.BadArguments("--ttl cannot be used with --listen")
+		case o.stdin && len(command) == 0:
+			return cmdline.BadArguments("--stdin needs a command to run")
 		}
-		return untilSignal(f, cmd, func(ctx context.Context, client *clientv3.Client, p *output.Printer) error {
-			session, err := newSession(ctx, client, 0)
-			if err != nil {
-				return err
+		return untilSignal(f, cmd, func(ctx context.Context, s *session, p *output.Printer) error {
+			if o.listen {
+				return s.observeElection(ctx, args[0], p)
 			}
-			election := concurrency.NewElection(session, args[0])
-			if listen {
-				return observeElection(ctx, election, p)
-			}
-			return campaign(ctx, cmd, client, session, election, args[1], p)
+			return o.campaign(ctx, s, p, claim{name: args[0], value: args[1], ttl: o.ttl, alone: true}, command)
 		})
 	})
 	return cmd
 }
 
+// splitCommand separates two arguments from the command that follows them after --. A -- at an earlier position only
+// ends the flags, so that an argument can begin with a dash.
+func splitCommand(cmd *cobra.Command, all []string) (args, command []string) {
+	switch dash := cmd.ArgsLenAtDash(); {
+	case dash == 2:
+		return all[:2], all[2:]
+	case dash >= 0 && dash < 2 && len(all) > 3 && all[2] == "--":
+		return all[:2], all[3:]
+	}
+	return all, nil
+}
+
 // observeElection prints each leader and its proposals until ctx ends.
-func observeElection(ctx context.Context, election *concurrency.Election, p *output.Printer) error {
-	for leader := range election.Observe(ctx) {
+func (s *session) observeElection(ctx context.Context, name string, p *output.Printer) error {
+	// An observer writes nothing, but clientv3 has no election without a session.
+	lease, err := s.grant(ctx, jobTTL)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = s.atEnd(func(ctx context.Context, s *session) error { return s.revoke(ctx, lease.ID) }) }()
+	observer, err := concurrency.NewSession(s.client, concurrency.WithLease(lease.ID))
+	if err != nil {
+		return err
+	}
+	for leader := range concurrency.NewElection(observer, name).Observe(ctx) {
 		if err := p.Print(output.GetReply((*pb.RangeResponse)(leader))); err != nil {
 			return err
 		}
@@ -65,23 +116,23 @@ func observeElection(ctx context.Context, election *concurrency.Election, p *out
 	return nil
 }
 
-// campaign campaigns with a proposal, and then leads until ctx ends.
-func campaign(ctx context.Context, cmd *cobra.Command, client *clientv3.Client, session *concurrency.Session, election *concurrency.Election, proposal string, p *output.Printer) error {
-	err := whileWaiting(ctx, cmd, client, func(ctx context.Context) error { return election.Campaign(ctx, proposal) })
+// campaign waits until the caller is elected, and then leads until ctx or the command ends.
+func (o *electOptions) campaign(ctx context.Context, s *session, printer *output.Printer, c claim,
+	command []string) error {
+	p, err := s.acquire(ctx, c)
 	if err != nil {
 		return err
 	}
-	have, err := client.Get(ctx, election.Key())
-	if err != nil {
-		return err
+	if len(command) == 0 {
+		return p.holdUntilStopped(ctx, printer, &cmdline.Error{
+			Code: cmdline.ExitFailed,
+			Err:  errors.New("elect: session expired"),
+			Hint: "The leadership is lost: its lease could not be renewed or was revoked, or its key was deleted.",
+		})
 	}
-	if err := p.Print(output.GetReply((*pb.RangeResponse)(have))); err != nil {
-		return err
+	lost, err := p.run(&job{command: command, stdin: o.stdin, stopWhenLost: true}, "the leadership")
+	if lost {
+		return errors.New("the leadership was lost while the command ran")
 	}
-	select {
-	case <-ctx.Done():
-		return release(client, election.Resign)
-	case <-session.Done():
-		return errors.New("elect: session expired")
-	}
+	return err
 }

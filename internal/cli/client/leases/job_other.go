@@ -2,5 +2,20 @@
 
 package leases
 
-// jobProcesses finds further processes only on Linux.
-func jobProcesses(known []int, _ string) []int { return known }
+import (
+	"os"
+	"os/exec"
+)
+
+// dieWithParent does nothing, because only Linux has the means.
+func dieWithParent(*exec.Cmd) {}
+
+// A family finds the processes of a job. It finds further ones only on Linux.
+type family struct{ marker string }
+
+func (*family) find(child *os.Process) []int {
+	if child == nil {
+		return nil
+	}
+	return []int{child.Pid}
+}

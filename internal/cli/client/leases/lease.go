@@ -1,4 +1,12 @@
-// Package leases has the command lease, and lock and elect, which hold a lease while they run.
+// Package leases has the command lease, and the commands that build on leases: lock, unlock, elect and register.
+// They use only etcd's API. Package slots has the keys of a queue and the rule for its holders.
+//
+//	Q1  A caller takes a slot only on a linearizable read that has its own key, and with a lease that was renewed
+//	    lately (queue.go). A watch only says when to read (await.go).
+//	Q2  A job that must stop at a loss has ended before its lease can expire, unless this process was paused
+//	    (heldlease.go, job.go).
+//	Q3  Each write is conditional, so it can be repeated after a lost answer, and does no harm if it arrives late.
+//	Q4  A command revokes the leases that it no longer needs.
 package leases
 
 import (

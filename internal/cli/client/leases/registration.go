@@ -1,0 +1,216 @@
+package leases
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc/codes"
+
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/connect"
+	"holdfast/internal/lib/throttle"
+	"holdfast/internal/lib/wakeup"
+)
+
+// A registration keeps one key in the store.
+type registration struct {
+	*session
+	connector  *connect.Connector
+	key, value string
+	ttl        int
+
+	lease   *heldLease // nil if there is none
+	written bool       // the key has been ours
+	mu      struct {
+		sync.Mutex
+		trouble string // the last report, or empty while the key is ours
+	}
+}
+
+// errPermanentKey is the refusal to replace somebody's configuration.
+var errPermanentKey = errors.New("exists without a lease, so it is no registration, and is left alone")
+
+// maintain keeps the key until ctx ends, and then deletes it. It fails only if the key is refused at the start.
+func (r *registration) maintain(ctx context.Context) error {
+	defer r.withdraw()
+	for {
+		err := r.step(ctx)
+		switch {
+		case ctx.Err() != nil:
+			return nil
+		case err == nil:
+			continue
+		case !r.written && isLasting(err):
+			return err
+		case unanswered(err):
+			r.report(silence)
+		default:
+			r.report(fmt.Sprintf("cannot be registered: %v. Trying on", err))
+		}
+		throttle.Sleep(ctx, longestReopen)
+	}
+}
+
+// silence is the report of an outage.
+const silence = "may be missing, because the cluster does not answer. Trying on"
+
+// isLasting reports whether an error comes from what the user has typed, so that no retry cures it. A full store and a
+// tenant's limits can pass.
+func isLasting(err error) bool {
+	if told, ok := errors.AsType[*cmdline.Error](err); ok && !unanswered(told.Err) && codeOf(err) == codes.Unknown {
+		return true // the settings of the connection
+	}
+	switch codeOf(err) {
+	case codes.InvalidArgument, codes.PermissionDenied, codes.Unauthenticated, codes.OutOfRange:
+		return true
+	case codes.ResourceExhausted:
+		return strings.Contains(err.Error(), "larger than max") // gRPC's limit for a message
+	}
+	return errors.Is(err, errPermanentKey)
+}
+
+// step makes sure of the client, the lease and the key, and then waits until one of them needs attention.
+func (r *registration) step(ctx context.Context) (err error) {
+	if r.client == nil { // with a password, there is no client before the cluster has answered
+		if r.client, err = r.connector.Open(r.connector.Spec.Endpoints...); err != nil {
+			return err
+		}
+	}
+	var v *view
+	claim := func(ctx context.Context) (err error) {
+		// The limit only lets maintain report an outage. It tries again.
+		ctx, cancel := context.WithTimeout(ctx, 2*r.timeout)
+		defer cancel()
+		v, err = r.claim(ctx)
+		return err
+	}
+	if r.written {
+		err = claim(ctx)
+	} else {
+		err = r.connector.FailFast(ctx, r.client, claim)
+	}
+	if err != nil || v == nil {
+		return err
+	}
+	owner := v.find(r.key).Lease
+	if owner == int64(r.lease.id) {
+		r.written = true
+		r.report("")
+	} else {
+		r.report("was written by somebody else. Standing by until it is gone")
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	outage := r.noticeOutage(ctx)
+	_, err = r.await(ctx, selection{key: r.key}, v, func(v *view) bool {
+		kv := v.find(r.key)
+		return kv == nil || kv.Lease != owner || r.lease.isGone() || outage.Err() != nil
+	})
+	return err
+}
+
+// noticeOutage reports when the lease is no longer certain. The context that it returns ends after that report.
+func (r *registration) noticeOutage(ctx context.Context) context.Context {
+	outage, noticed := context.WithCancel(context.Background())
+	lease := r.lease
+	go func() {
+		defer noticed()
+		if last, err := lease.awaitLapse(ctx); err == nil && !last.gone {
+			r.report(silence)
+			noticed()
+			wakeup.Signal(r.reread)
+		}
+	}()
+	return outage
+}
+
+// claim writes the key if it may. It returns a view that has the key, whoever owns it, or nil to be called again.
+func (r *registration) claim(ctx context.Context) (v *view, err error) {
+	if err := r.ensureLease(ctx); err != nil {
+		return nil, err
+	}
+	key := selection{key: r.key}
+	if v, err = r.read(ctx, key); err != nil {
+		return nil, err
+	}
+	condition := clientv3.Compare(clientv3.CreateRevision(r.key), "=", 0)
+	switch kv := v.find(r.key); {
+	case kv == nil:
+		if r.written {
+			r.reportUnlessTroubled("is gone, and is written again")
+		}
+	case r.written || kv.Lease == int64(r.lease.id):
+		return v, nil
+	case kv.Lease == 0:
+		return nil, fmt.Errorf("the key %q %w", r.key, errPermanentKey)
+	default:
+		condition = unchanged(kv)
+	}
+	put := clientv3.OpPut(r.key, r.value, clientv3.WithLease(r.lease.id))
+	response, err := r.commit(ctx, condition, []clientv3.Op{put}, nil)
+	if err == nil && response.Succeeded {
+		r.written = true // even if the key is replaced before the next read, or two processes would take turns
+	}
+	if errors.Is(err, rpctypes.ErrLeaseNotFound) { // the next renewal would say so too, but later
+		r.lease.change(func(p *promise) { p.gone = true })
+		return nil, nil
+	}
+	return nil, err
+}
+
+// ensureLease returns when there is a lease that was renewed lately. An old lease comes first, because it may have
+// survived an outage together with the key.
+func (r *registration) ensureLease(ctx context.Context) (err error) {
+	if r.lease != nil {
+		if err := r.lease.awaitAnswer(ctx); err != nil || !r.lease.isGone() {
+			return err
+		}
+		// A lease that has expired can still have the key for a moment, which would look like somebody else's.
+		_ = r.release(r.lease)
+	}
+	r.lease, err = r.holdLease(ctx, r.ttl)
+	return err
+}
+
+// withdraw deletes the key if it is still ours, by the end of its lease.
+func (r *registration) withdraw() {
+	if r.client == nil {
+		return
+	}
+	defer r.client.Close()
+	if r.lease == nil {
+		return
+	}
+	if err := r.release(r.lease); err != nil {
+		r.warn("the key %q could not be deleted, and goes when its lease expires: %v.", r.key, err)
+	}
+}
+
+// report prints a change of the state once. trouble is empty if the key is ours.
+func (r *registration) report(trouble string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	switch {
+	case trouble == r.mu.trouble:
+	case trouble == "":
+		fmt.Fprintf(r.cmd.ErrOrStderr(), "The key %q is registered.\n", r.key)
+	default:
+		r.warn("the key %q %s.", r.key, trouble)
+	}
+	r.mu.trouble = trouble
+}
+
+// reportUnlessTroubled is for a trouble that each retry finds again, and that would alternate with the retry's error.
+func (r *registration) reportUnlessTroubled(trouble string) {
+	r.mu.Lock()
+	untroubled := r.mu.trouble == ""
+	r.mu.Unlock()
+	if untroubled {
+		r.report(trouble)
+	}
+}
