@@ -102,6 +102,7 @@ var rows = append([]row{
 	{name: "watch-reconnect", measure: reconnect, extra: true},
 	{name: "careful", measure: careful, extra: true, once: true},
 	{name: "lease-grant", measure: leaseGrant, extra: true},
+	{name: "semaphore", measure: semaphore, extra: true},
 	{name: "deleted-keys", measure: deletedKeys, extra: true, once: true, alone: true},
 	{name: "members-put-leader", measure: membersPut(true), extra: true, floor: true},
 	{name: "members-get-linearizable", measure: membersGet(false), extra: true},

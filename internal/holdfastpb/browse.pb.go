@@ -1541,10 +1541,12 @@ func (x *QueuesRequest) GetLimit() int64 {
 }
 
 type QueuesResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Header        *ResponseHeader        `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
-	Queues        []*Queue               `protobuf:"bytes,2,rep,name=queues,proto3" json:"queues,omitempty"` // by name
-	More          bool                   `protobuf:"varint,3,opt,name=more,proto3" json:"more,omitempty"`    // there are more names
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Header *ResponseHeader        `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
+	Queues []*Queue               `protobuf:"bytes,2,rep,name=queues,proto3" json:"queues,omitempty"` // by name
+	More   bool                   `protobuf:"varint,3,opt,name=more,proto3" json:"more,omitempty"`    // there are more names
+	// Locks whose keys all lack a lease may be missing, because the prefix has too many keys to search for them.
+	Incomplete    bool `protobuf:"varint,4,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1600,14 +1602,22 @@ func (x *QueuesResponse) GetMore() bool {
 	return false
 }
 
+func (x *QueuesResponse) GetIncomplete() bool {
+	if x != nil {
+		return x.Incomplete
+	}
+	return false
+}
+
 type Queue struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Name       []byte                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`             // of the lock or the election
 	Contenders []*Contender           `protobuf:"bytes,2,rep,name=contenders,proto3" json:"contenders,omitempty"` // the oldest first; at most 100
 	All        int64                  `protobuf:"varint,3,opt,name=all,proto3" json:"all,omitempty"`              // how many there are
-	// The first contender is the holder, unless one of the following fields is set.
+	// How many of the first contenders hold a slot, by the rule of "holdfast lock --limit".
+	Holders       int64      `protobuf:"varint,6,opt,name=holders,proto3" json:"holders,omitempty"`
 	Blocker       *Contender `protobuf:"bytes,4,opt,name=blocker,proto3" json:"blocker,omitempty"`                                   // the oldest key below the name, if it is older than all contenders; they all wait for it
-	HolderUnknown bool       `protobuf:"varint,5,opt,name=holder_unknown,json=holderUnknown,proto3" json:"holder_unknown,omitempty"` // the caller may not read all keys below the name
+	HolderUnknown bool       `protobuf:"varint,5,opt,name=holder_unknown,json=holderUnknown,proto3" json:"holder_unknown,omitempty"` // the caller may not read all keys below the name; holders ignores the others
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1663,6 +1673,13 @@ func (x *Queue) GetAll() int64 {
 	return 0
 }
 
+func (x *Queue) GetHolders() int64 {
+	if x != nil {
+		return x.Holders
+	}
+	return 0
+}
+
 func (x *Queue) GetBlocker() *Contender {
 	if x != nil {
 		return x.Blocker
@@ -1678,12 +1695,16 @@ func (x *Queue) GetHolderUnknown() bool {
 }
 
 type Contender struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
-	Lease         int64                  `protobuf:"varint,2,opt,name=lease,proto3" json:"lease,omitempty"`
-	Seconds       int64                  `protobuf:"varint,3,opt,name=seconds,proto3" json:"seconds,omitempty"` // remaining TTL of its lease
-	Created       int64                  `protobuf:"varint,4,opt,name=created,proto3" json:"created,omitempty"` // the revision since which it waits
-	Value         []byte                 `protobuf:"bytes,5,opt,name=value,proto3" json:"value,omitempty"`      // the beginning, at most 256 bytes
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Key     []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	Lease   int64                  `protobuf:"varint,2,opt,name=lease,proto3" json:"lease,omitempty"`
+	Seconds int64                  `protobuf:"varint,3,opt,name=seconds,proto3" json:"seconds,omitempty"` // remaining TTL of its lease
+	Created int64                  `protobuf:"varint,4,opt,name=created,proto3" json:"created,omitempty"` // the revision since which it waits
+	Value   []byte                 `protobuf:"bytes,5,opt,name=value,proto3" json:"value,omitempty"`      // the beginning, at most 256 bytes
+	// From the value that "holdfast lock" writes. Any other value has no holder, and the limit 1.
+	Holder        string `protobuf:"bytes,6,opt,name=holder,proto3" json:"holder,omitempty"`
+	Limit         int64  `protobuf:"varint,7,opt,name=limit,proto3" json:"limit,omitempty"`
+	Kept          bool   `protobuf:"varint,8,opt,name=kept,proto3" json:"kept,omitempty"` // the slot outlives the process that took it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1751,6 +1772,27 @@ func (x *Contender) GetValue() []byte {
 		return x.Value
 	}
 	return nil
+}
+
+func (x *Contender) GetHolder() string {
+	if x != nil {
+		return x.Holder
+	}
+	return ""
+}
+
+func (x *Contender) GetLimit() int64 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
+func (x *Contender) GetKept() bool {
+	if x != nil {
+		return x.Kept
+	}
+	return false
 }
 
 type LeasesRequest struct {
@@ -3031,25 +3073,32 @@ const file_internal_holdfastpb_browse_proto_rawDesc = "" +
 	"\rQueuesRequest\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\fR\x06prefix\x12\x14\n" +
 	"\x05after\x18\x02 \x01(\fR\x05after\x12\x14\n" +
-	"\x05limit\x18\x03 \x01(\x03R\x05limit\"\x85\x01\n" +
+	"\x05limit\x18\x03 \x01(\x03R\x05limit\"\xa5\x01\n" +
 	"\x0eQueuesResponse\x123\n" +
 	"\x06header\x18\x01 \x01(\v2\x1b.holdfast.v1.ResponseHeaderR\x06header\x12*\n" +
 	"\x06queues\x18\x02 \x03(\v2\x12.holdfast.v1.QueueR\x06queues\x12\x12\n" +
-	"\x04more\x18\x03 \x01(\bR\x04more\"\xbe\x01\n" +
+	"\x04more\x18\x03 \x01(\bR\x04more\x12\x1e\n" +
+	"\n" +
+	"incomplete\x18\x04 \x01(\bR\n" +
+	"incomplete\"\xd8\x01\n" +
 	"\x05Queue\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\fR\x04name\x126\n" +
 	"\n" +
 	"contenders\x18\x02 \x03(\v2\x16.holdfast.v1.ContenderR\n" +
 	"contenders\x12\x10\n" +
-	"\x03all\x18\x03 \x01(\x03R\x03all\x120\n" +
+	"\x03all\x18\x03 \x01(\x03R\x03all\x12\x18\n" +
+	"\aholders\x18\x06 \x01(\x03R\aholders\x120\n" +
 	"\ablocker\x18\x04 \x01(\v2\x16.holdfast.v1.ContenderR\ablocker\x12%\n" +
-	"\x0eholder_unknown\x18\x05 \x01(\bR\rholderUnknown\"}\n" +
+	"\x0eholder_unknown\x18\x05 \x01(\bR\rholderUnknown\"\xbf\x01\n" +
 	"\tContender\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
 	"\x05lease\x18\x02 \x01(\x03R\x05lease\x12\x18\n" +
 	"\aseconds\x18\x03 \x01(\x03R\aseconds\x12\x18\n" +
 	"\acreated\x18\x04 \x01(\x03R\acreated\x12\x14\n" +
-	"\x05value\x18\x05 \x01(\fR\x05value\"\xbf\x01\n" +
+	"\x05value\x18\x05 \x01(\fR\x05value\x12\x16\n" +
+	"\x06holder\x18\x06 \x01(\tR\x06holder\x12\x14\n" +
+	"\x05limit\x18\a \x01(\x03R\x05limit\x12\x12\n" +
+	"\x04kept\x18\b \x01(\bR\x04kept\"\xbf\x01\n" +
 	"\rLeasesRequest\x12\x12\n" +
 	"\x04text\x18\x01 \x01(\tR\x04text\x126\n" +
 	"\x05order\x18\x02 \x01(\x0e2 .holdfast.v1.LeasesRequest.OrderR\x05order\x12\x16\n" +

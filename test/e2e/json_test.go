@@ -20,7 +20,7 @@ var etcdCommands = []string{"alarm", "auth", "check", "compaction", "completion"
 	"snapshot save", "txn", "user", "watch"}
 
 // withoutResult are our commands that only serve, print a manual, or group others.
-var withoutResult = []string{"serve", "dev", "follow keep-etcd", "man",
+var withoutResult = []string{"serve", "dev", "follow keep-etcd", "man", "register",
 	"certificate", "context", "follow", "inspect", "key", "member", "secret", "snapshot", "tenant", "upgrade"}
 
 // jsonSession runs command lines in a directory of their own, and remembers those that gave JSON.
@@ -108,6 +108,9 @@ func (s *jsonSession) askCluster(url, peer string) {
 	s.ask("load keys.json", `"changed":1`)
 	s.ask("undelete /k --at=2 --changed --yes", `"written":1`)
 	s.ask("undelete /k", `"written":0`)
+	s.ask("lock door --holder=m1 --keep=forever", `"keep":"forever"`)
+	s.ask("lock door --list", `"state":"holds"`)
+	s.ask("unlock door --holder=m1", `"freed":true`)
 	s.ask("edit /k", `"changed":false`)
 	s.ask("backup backups", `"full":true`)
 	s.ask("backup backups --full --keep=1", `"removed":["000001-full.backup"]`)

@@ -14,6 +14,7 @@
 package slots
 
 import (
+	"bytes"
 	"encoding/json"
 	"net/url"
 	"strconv"
@@ -30,6 +31,8 @@ const (
 	maxTicketBytes = 2048
 	// LastRun is the holder in the key that marks a run of "lock --once-within".
 	LastRun = "last-run"
+	// KeptMark stands between the name and the holder in the key of a kept slot.
+	KeptMark = "/@"
 )
 
 // A Ticket is the value of a key in a queue. Other releases read it, so its names never change.
@@ -50,10 +53,10 @@ func (t Ticket) Encode() string {
 
 // Parse returns the ticket in a value. For any other value, ok is false and the ticket has only the limit 1.
 func Parse(value []byte) (t Ticket, ok bool) {
-	if len(value) > maxTicketBytes || json.Unmarshal(value, &t) != nil {
+	if len(value) > maxTicketBytes || !bytes.HasPrefix(value, []byte("{")) || json.Unmarshal(value, &t) != nil {
 		return Ticket{Limit: 1}, false
 	}
-	if t.Holder == "" || t.Limit < 1 || t.Since.IsZero() {
+	if named := t.Holder != "" && len(t.Holder) <= MaxHolderBytes; !named || t.Limit < 1 || t.Since.IsZero() {
 		return Ticket{Limit: 1}, false
 	}
 	return t, true
@@ -63,7 +66,7 @@ func Parse(value []byte) (t Ticket, ok bool) {
 func ProcessKey(name string, lease int64) string { return name + "/" + strconv.FormatInt(lease, 16) }
 
 // KeptKey returns the key of a holder's kept slot. The holder is escaped, so that the key has no further slash.
-func KeptKey(name, holder string) string { return name + "/@" + url.PathEscape(holder) }
+func KeptKey(name, holder string) string { return name + KeptMark + url.PathEscape(holder) }
 
 // NameOf returns the lock for which a key competes. ok is false for any other key.
 func NameOf(key string, lease int64, value []byte) (name string, ok bool) {
@@ -72,11 +75,11 @@ func NameOf(key string, lease int64, value []byte) (name string, ok bool) {
 		return "", false
 	}
 	name = key[:slash]
-	if strings.HasPrefix(key[slash:], "/@") {
+	if strings.HasPrefix(key[slash:], KeptMark) {
 		_, ok = Parse(value)
-		return name, ok
+		return name, ok && len(key)-slash <= len(KeptMark)+len("%FF")*MaxHolderBytes
 	}
-	return name, lease != 0 && key == ProcessKey(name, lease)
+	return name, lease != 0 && key[slash+1:] == strconv.FormatInt(lease, 16)
 }
 
 // Holders returns how many of the first keys of a queue hold a slot. The queue has n keys, and at returns the

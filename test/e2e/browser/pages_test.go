@@ -14,6 +14,7 @@ import (
 
 	"holdfast/internal/daemon"
 	"holdfast/internal/holdfastpb"
+	"holdfast/internal/lib/slots"
 	"holdfast/internal/testkit/servertest"
 )
 
@@ -204,6 +205,20 @@ func TestBackupBesideArchive(t *testing.T) {
 	put(t, c, "a", "2")
 	w.until(`/Ran\s[^]* ago\)\s+Up to revision\s+2\s[^]*Changes since\s+1 revision/.test(document.querySelector('[aria-label=Backups]').innerText)`)
 	w.sees("Current as of")
+}
+
+// A semaphore shows all its holders by name, also those whose slots have no lease.
+func TestSemaphore(t *testing.T) {
+	at, c := start(t)
+	for _, holder := range []string{"m1", "<b>m2", "m3"} {
+		ticket := slots.Ticket{Holder: holder, Limit: 2, Since: time.Now(), Keep: "forever"}
+		put(t, c, slots.KeptKey("/fleet/reboot", holder), ticket.Encode())
+	}
+	w := open(t)
+	w.visit(at + "#/leases")
+	w.sees("m1, limit 2, kept")
+	w.sees("<b>m2, limit 2, kept")
+	w.until(`/^[^,]*m3, limit 2, kept$/.test(document.querySelector('ol.queue').textContent)`)
 }
 
 // A plain key in a lock's way is named, and the contender behind it counts as a waiter.

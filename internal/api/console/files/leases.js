@@ -96,11 +96,22 @@ const revoke = (lease, done) => ask('Revoke lease ' + leaseID(lease.id) + '?', {
   label: 'Revoke', danger: true, go: () => api.call('lease/revoke', { ID: lease.id }), done,
 })
 
-/** @typedef {{key: string, value?: string, lease?: string, seconds?: string, created: string}} Contender */
+/**
+ * @typedef {object} Contender
+ * @property {string} key in base64
+ * @property {string} [value] in base64
+ * @property {string} [lease]
+ * @property {string} [seconds]
+ * @property {string} created
+ * @property {string} [holder] if "holdfast lock" has written the value
+ * @property {string} [limit]
+ * @property {boolean} [kept]
+ */
 /**
  * @typedef {object} Queue
  * @property {string} [name] in base64
  * @property {string} all the number of contenders
+ * @property {string} [holders] how many of the first contenders hold a slot
  * @property {Contender[]} contenders the oldest first
  * @property {Contender} [blocker] an older key that is no contender
  * @property {boolean} [holder_unknown]
@@ -113,10 +124,20 @@ const revoke = (lease, done) => ask('Revoke lease ' + leaseID(lease.id) + '?', {
 function holderNote(queue) {
   if (queue.blocker) return el('div', { class: 'bad' }, 'Nobody. All wait until this older key is deleted:')
   if (queue.holder_unknown) return el('div', {}, 'Unknown: you may not read all of its keys. The oldest that you see:')
+  if (!queue.holders) return el('div', { class: 'bad' }, 'Nobody. The oldest keys were written together, and exceed the limit.')
   return null
 }
 
-/** locks lists locks and elections. Both are keys under a name: the oldest holds it, and the others wait in order. */
+/**
+ * about returns who is behind a key of a queue, or else its value.
+ * @param {Contender} c
+ */
+function about(c) {
+  if (!c.holder) return utf8(atob(c.value ?? ''), true) ?? ''
+  return c.holder + (Number(c.limit) > 1 ? ', limit ' + c.limit : '') + (c.kept ? ', kept' : '')
+}
+
+/** locks lists locks and elections. Both are keys under a name: the oldest hold it, and the others wait in order. */
 function locks() {
   const field = textField({ type: 'search', placeholder: 'all names', oninput: () => look() })
   const filter = el('div', { class: 'tools', hidden: true }, el('label', { class: 'wide' }, el('span', {}, 'Name begins with'), field))
@@ -125,30 +146,35 @@ function locks() {
   const opened = new Set() // the names whose waiters are shown
   let asked = 0
   /** @param {Contender} c */
-  const contender = c => [link(c.key), ' ', el('span', { class: 'dim' }, shown(utf8(atob(c.value ?? ''), true) ?? ''))]
+  const contender = c => [link(c.key), ' ', el('span', { class: 'dim' }, shown(about(c)))]
   /** @param {Queue} queue */
   function queueRow(queue) {
     const { name: bytes = '', blocker, contenders } = queue
-    const [first, ...waiters] = blocker ? [blocker, ...contenders] : contenders
-    const waiting = Number(queue.all) - (blocker ? 0 : 1)
+    const held = Number(queue.holders ?? 0)
+    const holders = blocker ? [blocker] : contenders.slice(0, held)
+    const first = holders[0] ?? contenders[0]
+    const waiters = contenders.slice(held)
+    const waiting = Number(queue.all) - held
+    const others = held > holders.length ? el('div', { class: 'dim' }, 'and ' + count(held - holders.length) + ' more') : null
     const list = el('details',
       { open: opened.has(bytes), ontoggle: event => event.target.open ? opened.add(bytes) : opened.delete(bytes) },
       el('summary', {}, waiters.length < waiting ? 'The first ' + waiters.length + ' waiters' : 'Waiters, in order'),
       el('ol', { class: 'queue' }, waiters.map(c => el('li', {}, contender(c)))))
     return row(columns, [
       name(atob(bytes)),
-      [holderNote(queue), contender(first), waiters.length ? list : null],
+      [holderNote(queue), holders.map(c => el('div', {}, contender(c))), others, waiters.length ? list : null],
       first.lease ? lasting(Number(first.seconds ?? 0)) : 'never', count(first.created), count(waiting)])
   }
   async function look() {
     const mine = ++asked
     try {
-      const { queues = [], more } = await api.call('browse/queues', { prefix: btoa(bytesOf(field.value)), limit: queuesShown })
+      const { queues = [], more, incomplete } = await api.call('browse/queues', { prefix: btoa(bytesOf(field.value)), limit: queuesShown })
       if (mine !== asked) return
-      if (more) filter.hidden = false
+      if (more || incomplete) filter.hidden = false
       const none = el('p', { class: 'dim' }, field.value ? 'No name begins with this.' : 'No lock or election is held.')
       renew(place, queues.length ? table(columns, queues.map(queueRow)) : none,
-        more ? el('p', { class: 'dim' }, 'There are more. Type the beginning of a name to find one.') : null)
+        more ? el('p', { class: 'dim' }, 'There are more. Type the beginning of a name to find one.') : null,
+        incomplete ? el('p', { class: 'dim' }, 'In so many keys, slots that are kept for ever may be missing. Type the beginning of a name to find them.') : null)
     } catch (error) {
       if (mine === asked) fill(place, problem(error))
     }
