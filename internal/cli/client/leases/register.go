@@ -56,7 +56,7 @@ own children can survive.`,
 		ctx, stop := r.catchSignals()
 		defer stop()
 		if len(command) == 0 {
-			return c.WrapError(r.maintain(ctx), c.Timeout)
+			return r.maintain(ctx)
 		}
 		return r.run(&job{command: command, stdin: stdin, stopWhenLost: true})
 	})
@@ -87,7 +87,7 @@ func (r *registration) run(j *job) error {
 	j.beforeTerm, j.onLoss = withdraw, func(loss) {}
 	err := j.run(r.session, refused)
 	if withdraw(); refusal != nil {
-		return r.connector.WrapError(refusal, r.timeout)
+		return refusal
 	}
 	return err
 }

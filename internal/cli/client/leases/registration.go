@@ -46,7 +46,8 @@ func (r *registration) maintain(ctx context.Context) error {
 		case err == nil:
 			continue
 		case !r.written && isLasting(err):
-			return err
+			hint := r.connector.Hint(err, r.connector.Spec.Endpoints, r.timeout)
+			return &cmdline.Error{Code: cmdline.ExitFailed, Err: err, Hint: hint}
 		case unanswered(err):
 			r.report(silence)
 		default:

@@ -1,0 +1,276 @@
+package leases
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"syscall"
+	"testing"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"holdfast/internal/testkit/launch"
+	"holdfast/internal/testkit/servertest"
+)
+
+// TestUseIntegration goes through what a user does with lock, unlock and elect, and the likely mistakes.
+func TestUseIntegration(t *testing.T) {
+	onBoth(t, 1, func(s *store) {
+		s.requirePasswords()
+		for _, part := range []func(*store){keptSlots, deadWaiter, keysInTheWay, runsOnce, leaders, signals, guard} {
+			part(s)
+		}
+		leases := ask(s, func(ctx context.Context) (*clientv3.LeaseLeasesResponse, error) { return s.client.Leases(ctx) })
+		if len(leases.Leases) > 0 {
+			s.t.Errorf("leases are left: %x", leases.Leases)
+		}
+	})
+}
+
+func keptSlots(s *store) {
+	const keep = "lock /app/reboot --limit=2 --timeout=0 --holder="
+	s.start("lock /app/reboot --list").exits(0, "Nobody holds")
+	s.start(keep+"m1 --keep=forever").exits(0, "m1 keeps a slot of /app/reboot until it is unlocked")
+	s.start(keep+"rack/m2 --keep=1h").exits(0, "for 1h")
+	s.start(keep+"m3 --keep=forever").exits(75, "held by m1 (kept since", "rack/m2")
+	s.start(keep + "rack/m2 --keep=2h").exits(0)
+	s.start(keep+"m3 --keep=forever --limit=3").exits(75, "has the limit 2, which applies instead of 3")
+	waiter := s.start("lock /app/reboot --limit=2 --holder=m3 --keep=forever")
+	s.awaitKeys("/app/reboot/", 3)
+	s.start("lock /app/reboot --list").exits(0, "holds │ m1 ", "forever", "holds │ rack/m2", "waits │ m3 ")
+	s.start("lock /app/reboot --list -w json --text").exits(0, `"key":"/app/reboot/@rack%2Fm2"`, `"secondsLeft":7`)
+	s.start("unlock /app/reboot --holder=rack/m2").exits(0, "has freed")
+	s.start("unlock /app/reboot --holder=rack/m2").exits(0, "keeps no slot")
+	waiter.exits(0)
+	s.start("unlock /app/reboot --holder=m1").exits(0)
+	s.start("unlock /app/reboot --holder=m3").exits(0)
+	s.start("lock /elsewhere --holder=m1 --keep=forever").exits(1, "permission denied")
+}
+
+// A machine that repeats its command after a crash keeps its place, and a waiter without a key queues again.
+func deadWaiter(s *store) {
+	holder := s.start("lock /app/q --ttl=1h").says("/app/q/", 1)
+	first := s.start("lock /app/q --holder=m1 --keep=forever --ttl=1h")
+	dead := s.awaitKeys("/app/q/", 2)[1].Lease
+	first.Kill()
+	evicted := s.start("lock /app/q", "echo ran")
+	s.do(clientv3.OpDelete(string(s.awaitKeys("/app/q/", 3)[2].Key)))
+	evicted.says("Waiting again", 1)
+	s.awaitKeys("/app/q/", 3)
+	again := s.start("lock /app/q --holder=m1 --keep=forever")
+	servertest.WaitFor(s.t, "the takeover", func() bool { return s.keys("/app/q/")[1].Lease != dead })
+	s.start(fmt.Sprintf("lease revoke %x", dead)).exits(0)
+	holder.send(syscall.SIGTERM).exits(0)
+	again.exits(0)
+	s.start("unlock /app/q --holder=m1").exits(0, "has freed")
+	evicted.exits(0, "ran")
+}
+
+func keysInTheWay(s *store) {
+	s.do(clientv3.OpPut("/app/conf/@ann", "text"))
+	s.start("lock /app/conf --timeout=0 true").exits(75, "another key is in the way", `"/app/conf/@ann" is no key`)
+	s.start("lock /app/conf --once-within=1h true").exits(75, `"/app/conf/@ann" is no key`)
+	s.start("lock /app/conf --list").exits(0, "blocks")
+	s.start("lock /app/conf --holder=ann --keep=1h").exits(1, "left alone")
+	s.start("unlock /app/conf --holder=ann").exits(1, "left alone")
+	s.start("lock /app/conf true").says(`"/app/conf/@ann" is no key`, 1).send(syscall.SIGHUP).exits(1)
+	if kvs := s.keys("/app/conf/"); len(kvs) != 1 || string(kvs[0].Value) != "text" || kvs[0].Lease != 0 {
+		s.t.Errorf("the keys are %v", kvs)
+	}
+}
+
+func runsOnce(s *store) {
+	const once = "lock /app/cron --once-within=1h"
+	s.start(once+" ./missing").exits(1, "missing")
+	var callers []process
+	for range 5 {
+		callers = append(callers, s.start(once, "echo run >>runs"))
+	}
+	for _, p := range callers {
+		if p.exits(0).Output() != "" {
+			s.t.Errorf("cron would mail %q", p.Output())
+		}
+	}
+	if s.text("runs") != "run\n" {
+		s.t.Errorf("the runs are %q", s.text("runs"))
+	}
+	s.start("unlock /app/cron --holder=last-run").exits(0, "has freed")
+	long := s.start(once+" --holder=m7", "echo begun"+forever).says("begun", 1)
+	s.start("lock /app/cron --list").exits(0, "holds │ m7", "ran   │ m7")
+	s.start("unlock /app/cron --holder=m7").exits(0, "until that process ends")
+	s.start("unlock /app/cron --holder=last-run").exits(0)
+	s.start(once+" true").exits(75, "has not ended", "held by m7")
+	long.send(syscall.SIGTERM).exits(255)
+}
+
+func leaders(s *store) {
+	// A proposal is any text, and never a limit.
+	proposal := ticketOf("m", 5).Encode()
+	first := s.start("elect /app/leader "+proposal, "trap 'exit 0' TERM; echo leads; sleep 600 & wait").says("leads", 1)
+	second := s.start("elect /app/leader "+proposal, "echo leads; exit 7")
+	s.awaitKeys("/app/leader/", 2)
+	third := s.start("elect /app/leader -- -dash")
+	kvs := s.awaitKeys("/app/leader/", 3)
+	s.start("elect /app/leader --listen").says(proposal, 1).send(syscall.SIGTERM).exits(0)
+	if second.Output() != "" {
+		s.t.Errorf("the second candidate says %s", second.Output())
+	}
+	// The leader cannot get the event, because its member has restarted and compacted the history.
+	first.send(syscall.SIGSTOP)
+	m := s.cluster.Members[0]
+	m.Kill()
+	s.check(m.Start())
+	s.do(clientv3.OpDelete(string(kvs[0].Key)))
+	s.compact()
+	first.send(syscall.SIGCONT).exits(1, "the leadership was lost")
+	second.exits(7, "leads")
+	third.says("-dash", 1)
+	s.do(clientv3.OpDelete(string(kvs[2].Key)))
+	third.exits(1, "its key was deleted")
+}
+
+func signals(s *store) {
+	s.start("lock /app/s", "trap 'kill $!; exit 9' TERM; sleep 600 & echo ready; wait").says("ready", 1).
+		send(syscall.SIGTERM).exits(9)
+
+	// A shell ends at SIGTERM and leaves its child, which here takes its time. The lock lasts until the child has ended.
+	child := `trap 'echo told; until [ -e go ]; do sleep 0.05; done; exit' TERM; echo $$ >child; echo ready; ` +
+		`while :; do sleep 0.05; done`
+	servertest.WriteFile(s.t, s.dir, "child.sh", []byte(child))
+	p := s.start("lock /app/s", "sh child.sh; echo not reached").says("ready", 1).send(syscall.SIGTERM).says("told", 1)
+	s.start("lock /app/s --timeout=0 true").exits(75)
+	servertest.WriteFile(s.t, s.dir, "go", nil)
+	if p.exits(255); s.isRunning("child") {
+		s.t.Error("the child has outlived the lock")
+	}
+
+	s.start("lock /app/s", "trap '' TERM; echo $$ >job; echo ready"+forever).says("ready", 1).send(syscall.SIGKILL)
+	servertest.WaitFor(s.t, "the end of the job", func() bool { return !s.isRunning("job") })
+	lease := s.keys("/app/s/")[0].Lease
+	s.start(fmt.Sprintf("lease timetolive %x", lease)).exits(0, "TTL(60s)")
+	s.start(fmt.Sprintf("lease revoke %x", lease)).exits(0)
+}
+
+// The variables serve the guard that the manual asks for, also after a wait.
+func guard(s *store) {
+	holder := s.start("lock /app/g").says("/app/g/", 1)
+	p := s.start("lock /app/g",
+		`printf 'create("%s") = "%s"\n\nput /app/x 1\n\n\n' "$ETCD_LOCK_KEY" "$ETCD_LOCK_CREATE_REV" | $H txn`)
+	s.awaitKeys("/app/g/", 2)
+	holder.send(syscall.SIGTERM).exits(0)
+	p.exits(0, "SUCCESS")
+}
+
+// Arguments that do not fit are refused before anything is sent.
+func TestRefusedArguments(t *testing.T) {
+	s := &store{t: t, dir: t.TempDir(), endpoints: "127.0.0.1:1"}
+	for line, want := range map[string]string{
+		"lock a --limit=0":                          "between 1 and 10000",
+		"lock a --keep=1h":                          "needs --holder",
+		"lock a --keep=1h --holder=":                "--holder needs a name",
+		"lock a --keep= --holder=m":                 "must be forever, or",
+		"lock a --keep=0 --holder=m":                "must be forever, or",
+		"lock a --keep=1h --holder=m true":          "takes no command",
+		"lock a --keep=1h --holder=last-run":        "reserved",
+		"lock a --list true":                        "takes no command",
+		"lock a --list --limit=2":                   "cannot be used with --list",
+		"lock a --once-within=5m":                   "needs a command",
+		"lock a --once-within=0 true":               "whole seconds",
+		"lock a --once-within=5m --timeout=1s true": "cannot be used with --once-within",
+		"unlock a":             "--holder needs a name",
+		"elect a me true":      "one election name",
+		"elect a -- me true":   "one election name",
+		"register a -- true":   "a key and a value",
+		"register a b true":    "a key and a value",
+		"register a b --ttl=0": "at least 1 s",
+		"lock a --holder=" + strings.Repeat("m", 256): "255 bytes",
+	} {
+		s.start(line).exits(128, want)
+	}
+}
+
+// A holder that is cut off has ended before the next one begins, even if it ignores SIGTERM (Q2). One that asks to run
+// on, and whose lease survives, succeeds.
+func TestCutOffHolderIntegration(t *testing.T) {
+	onBoth(t, 1, func(s *store) {
+		address := servertest.FreeAddress(s.t)
+		gateway := s.start("gateway start --listen-addr=" + address + " --endpoints=" + s.cluster.Members[0].Client)
+		first := s.start("elect q me --ttl=5 --endpoints="+address,
+			"trap 'echo told' TERM; while :; do echo A >>trace; sleep 0.02; done")
+		s.awaitText("trace", "A")
+		second := s.start("lock q", "for i in 1 2 3 4 5 6 7 8 9; do echo B >>trace; sleep 0.1; done")
+		s.awaitKeys("q/", 2)
+		gateway.send(syscall.SIGSTOP)
+		second.exits(0)
+		gateway.send(syscall.SIGCONT)
+		first.exits(1, "told", "could not be renewed in time")
+		if strings.Contains(s.text("trace"), "B\nA") {
+			s.t.Error("two commands have run at once")
+		}
+
+		patient := s.start("lock q --ttl=5 --stop-when-lost=false", "echo ready; until [ -e go ]; do sleep 0.05; done")
+		patient.says("ready", 1)
+		waiter := s.start("lock q --ttl=5", "echo ran")
+		s.awaitKeys("q/", 2)
+		m := s.cluster.Members[0]
+		m.Kill()
+		patient.says("may be lost", 1)
+		s.check(m.Start())
+		s.outlive(5)
+		servertest.WriteFile(s.t, s.dir, "go", nil)
+		patient.exits(0)
+		if waiter.exits(0).Output() != "ran\n" {
+			s.t.Errorf("the waiter has not kept its place: %s", waiter.Output())
+		}
+	})
+}
+
+// runThrough starts holders, and checks that a fault stops none of them. They begin at different members.
+func runThrough(s *store, ttl int64, fault func()) {
+	var holders []process
+	for i := range 3 {
+		line := fmt.Sprintf("lock /app/q --limit=3 --ttl=%d --holder=m%d", ttl, i)
+		holders = append(holders, s.start(line, "echo ready; until [ -e go ]; do sleep 0.2; done").says("ready", 1))
+	}
+	fault()
+	servertest.WriteFile(s.t, s.dir, "go", nil)
+	for _, p := range holders {
+		if strings.Contains(p.exits(0).Output(), "lost") {
+			s.t.Errorf("a holder says %s", p.Output())
+		}
+	}
+}
+
+// Neither the death of a leader nor a leader that hangs stops a command, with a quarter of the default TTL.
+func TestFailoverStopsNothingIntegration(t *testing.T) {
+	onBoth(t, 3, func(s *store) {
+		s.requirePasswords()
+		runThrough(s, 15, func() {
+			s.check(s.cluster.LeaderFirst(servertest.Within(s.t)))
+			s.cluster.Members[0].Kill()
+			s.do(clientv3.OpPut("/other", ""))
+			s.check(s.cluster.Members[0].Start())
+			s.check(s.cluster.Members[0].Ready(servertest.Within(s.t)))
+			s.check(s.cluster.LeaderFirst(servertest.Within(s.t)))
+			s.signal(syscall.SIGSTOP, s.cluster.Members[0])
+			s.outlive(15)
+			s.signal(syscall.SIGCONT, s.cluster.Members[0])
+		})
+	})
+}
+
+// Interim responses carry a hold through a stall of the log that is longer than the TTL.
+func TestStallStopsNothingIntegration(t *testing.T) {
+	t.Parallel()
+	faults := must(launch.FaultsNamed("alone-log"))
+	s, clock := startStore(t, launch.Config{Size: 1, Faults: faults}), startStore(t, launch.Config{Size: 1})
+	runThrough(s, 5, func() {
+		outage := must(faults[0].Begin(servertest.Within(t), s.cluster))
+		clock.outlive(9)
+		if !must(outage.Felt()) {
+			t.Error("no sync has stalled")
+		}
+		s.check(outage.Heal())
+		s.outlive(3)
+	})
+}
