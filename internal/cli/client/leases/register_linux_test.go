@@ -86,14 +86,15 @@ func TestTenantWithoutLeasesIntegration(t *testing.T) {
 // After a restore, a holder whose key is in the backup goes on, a later one is stopped, and a registration returns.
 func TestRestoreIntegration(t *testing.T) {
 	onBoth(t, 1, func(s *store) {
-		const line = "lock q --limit=2"
+		s.requirePasswords()
+		const line = "lock /app/q --limit=2"
 		earlier := s.start(line, "echo ready"+forever).says("ready", 1)
-		s.start("snapshot save backup.db").exits(0)
+		s.start("snapshot save backup.db --user=root:secret").exits(0)
 		later := s.start(line, "echo ready"+forever).says("ready", 1)
 		waiter := s.start(line, "echo ran")
-		service := s.start("register m1 up --ttl=1h")
-		s.awaitKeys("q/", 3)
-		s.awaitValue("m1", "up")
+		service := s.start("register /app/m1 up --ttl=1h")
+		s.awaitKeys("/app/q/", 3)
+		s.awaitValue("/app/m1", "up")
 
 		m := s.cluster.Members[0]
 		m.Kill()
@@ -109,12 +110,12 @@ func TestRestoreIntegration(t *testing.T) {
 
 		later.exits(1, "the lock was lost")
 		waiter.exits(0, "Waiting again", "ran")
-		s.awaitValue("m1", "up")
+		s.awaitValue("/app/m1", "up")
 		service.send(syscall.SIGTERM).exits(0)
 		if earlier.Output() != "ready\n" {
 			s.t.Errorf("the earlier holder says %s", earlier.Output())
 		}
-		s.do(clientv3.OpDelete("q/", clientv3.WithPrefix()))
+		s.do(clientv3.OpDelete("/app/q/", clientv3.WithPrefix()))
 		earlier.exits(1, "the lock was lost")
 	})
 }

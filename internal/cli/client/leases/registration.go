@@ -78,7 +78,7 @@ func isLasting(err error) bool {
 // step makes sure of the client, the lease and the key, and then waits until one of them needs attention.
 func (r *registration) step(ctx context.Context) (err error) {
 	if r.client == nil { // with a password, there is no client before the cluster has answered
-		if r.client, err = r.connector.Open(r.connector.Spec.Endpoints...); err != nil {
+		if err := r.open(r.connector); err != nil {
 			return err
 		}
 	}

@@ -53,7 +53,7 @@ func untilSignal(f *connect.Program, cmd *cobra.Command,
 		return err
 	}
 	s := newSession(cmd, c)
-	if s.client, err = c.Open(c.Spec.Endpoints...); err != nil {
+	if err := s.open(c); err != nil {
 		return err
 	}
 	defer s.client.Close()

@@ -77,6 +77,9 @@ func (s *store) connect(user, password string) *clientv3.Client {
 		Username: user, Password: password, DialTimeout: servertest.WaitTimeout})
 	s.check(err)
 	s.t.Cleanup(func() { _ = client.Close() })
+	if user != "" {
+		logInThrough(client, s.connect("", ""))
+	}
 	return client
 }
 
