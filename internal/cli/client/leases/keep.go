@@ -33,6 +33,11 @@ func (s *session) keepSlot(ctx context.Context, c claim, holder string, seconds 
 	if err != nil {
 		return err
 	}
+	asked, _ := slots.Parse([]byte(c.value))
+	if first, _ := slots.Parse(p.seen.find(p.key).Value); first.Limit != asked.Limit {
+		s.warn("the slot of %s was taken with the limit %d, which stays until it is unlocked.",
+			shell.Text(holder), first.Limit)
+	}
 	keeping := ctx
 	if c.maxWait != nil {
 		var cancel context.CancelFunc

@@ -115,8 +115,12 @@ func TestLedgerIntegration(t *testing.T) {
 		var period atomic.Int64
 		for _, call := range []func(){
 			func() { f.runJob("lock", 2) }, func() { f.runJob("lock", 2) }, func() { f.runJob("lock", 3) },
-			func() { f.runJob("lock", 3) }, func() { f.runJob("elect", 1) }, f.keepSlot,
-			func() { f.useLibrary("mutex", f.lockMutex) }, func() { f.useLibrary("service", f.lockByService) },
+			func() { f.runJob("lock", 3) }, func() { f.runJob("lock", 3) }, f.keepSlot,
+			func() { // these take turns, because many callers with the limit 1 would leave no slots to share
+				f.useLibrary("mutex", f.lockMutex)
+				f.useLibrary("service", f.lockByService)
+				f.runJob("elect", 1)
+			},
 			func() { f.runCron(period.Add(1)) },
 		} {
 			callers.Go(func() {
@@ -142,7 +146,14 @@ func TestLedgerIntegration(t *testing.T) {
 			return len(kinds) == 5 && s.text("runs") != ""
 		})
 		finish()
-		s.check(judge(readTurns(s.text("ledger"))))
+		turns := readTurns(s.text("ledger"))
+		s.check(judge(turns))
+		for _, t := range turns {
+			t.limit = 1
+		}
+		if judge(turns) == nil {
+			s.t.Error("no two callers have ever held the lock together")
+		}
 		runs := strings.Fields(s.text("runs"))
 		if slices.Sort(runs); len(slices.Compact(slices.Clone(runs))) != len(runs) {
 			s.t.Errorf("a job has run twice: %v", runs)
@@ -161,7 +172,7 @@ func (f *fleet) awaitProgress(random *rand.Rand) {
 		return 0
 	}
 	before := count()
-	servertest.WaitFor(f.t, "further turns", func() bool { return count() >= before+3 })
+	servertest.WaitFor(f.t, "further turns", func() bool { return count() >= before+6 })
 	time.Sleep(time.Duration(random.IntN(300)) * time.Millisecond)
 }
 
@@ -194,6 +205,9 @@ func (f *fleet) faults(random *rand.Rand) []func() {
 
 // run runs the binary to its end, and returns its exit code. It is stopped when the fleet's work ends.
 func (f *fleet) run(limit int, line string, script ...string) int {
+	if f.ctx.Err() != nil {
+		return -1
+	}
 	p := must(launch.Start(f.command(line+" --command-timeout=2s --dial-timeout=2s", script...)))
 	f.latest.Store(limit, p)
 	defer context.AfterFunc(f.ctx, func() { _ = p.Signal(syscall.SIGTERM) })()

@@ -33,7 +33,7 @@ func keptSlots(s *store) {
 	s.start(keep+"m1 --keep=forever").exits(0, "m1 keeps a slot of /app/reboot until it is unlocked")
 	s.start(keep+"rack/m2 --keep=1h").exits(0, "for 1h")
 	s.start(keep+"m3 --keep=forever").exits(75, "held by m1 (kept since", "rack/m2")
-	s.start(keep + "rack/m2 --keep=2h").exits(0)
+	s.start(keep+"rack/m2 --keep=2h --limit=5").exits(0, "with the limit 2, which stays")
 	s.start(keep+"m3 --keep=forever --limit=3").exits(75, "has the limit 2, which applies instead of 3")
 	waiter := s.start("lock /app/reboot --limit=2 --holder=m3 --keep=forever")
 	s.awaitKeys("/app/reboot/", 3)
@@ -181,6 +181,7 @@ func TestRefusedArguments(t *testing.T) {
 		"elect a me true":      "one election name",
 		"elect a -- me true":   "one election name",
 		"register a -- true":   "a key and a value",
+		"register a b --":      "a key and a value",
 		"register a b true":    "a key and a value",
 		"register a b --ttl=0": "at least 1 s",
 		"lock a --holder=" + strings.Repeat("m", 256): "255 bytes",
@@ -223,6 +224,39 @@ func TestCutOffHolderIntegration(t *testing.T) {
 			s.t.Errorf("the waiter has not kept its place: %s", waiter.Output())
 		}
 	})
+}
+
+// Callers that were paused for longer than their TTL notice that: the holder stops its command, and the waiter queues
+// again.
+func TestPausedCallersIntegration(t *testing.T) {
+	onBoth(t, 1, func(s *store) {
+		holder := s.start("lock q --ttl=4", "echo ready"+forever).says("ready", 1)
+		waiter := s.start("lock q --ttl=4", "echo ran")
+		s.awaitKeys("q/", 2)
+		waiter.send(syscall.SIGSTOP)
+		holder.send(syscall.SIGSTOP)
+		next := s.start("lock q --ttl=1h").says("q/", 1)
+		holder.send(syscall.SIGCONT).exits(1, "the lock was lost")
+		waiter.send(syscall.SIGCONT).says("Waiting again", 1)
+		if s.awaitKeys("q/", 2); strings.Contains(waiter.Output(), "ran") {
+			s.t.Error("the waiter has run without a slot")
+		}
+		next.send(syscall.SIGTERM).exits(0)
+		waiter.exits(0, "ran")
+	})
+}
+
+// Leases are renewed with a client certificate. Settings that fit no member end register, which otherwise never gives up.
+func TestCertificatesIntegration(t *testing.T) {
+	t.Parallel()
+	identity := must(launch.NewTLS(t.TempDir()))
+	identity.Mutual = true
+	s := &store{t: t, dir: t.TempDir(), cluster: servertest.NewCluster(t, launch.Config{Size: 1, TLS: identity})}
+	s.check(s.cluster.Start(servertest.Within(t)))
+	s.endpoints = s.cluster.Members[0].ClientURL()
+	flags := fmt.Sprintf(" --cacert=%s --cert=%[1]s --key=%s", identity.CertFile, identity.KeyFile)
+	s.start("lock q --ttl=4"+flags, "sleep 5").exits(0)
+	s.start("register m1 up", "true"+forever).exits(1, "certificate")
 }
 
 // runThrough starts holders, and checks that a fault stops none of them. They begin at different members.

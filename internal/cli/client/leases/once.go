@@ -99,9 +99,9 @@ func (s *session) skipRun(name string, v *view) error {
 		return nil
 	}
 	if kv := foreignKey(name, v.kvs); kv != nil {
-		return &cmdline.Error{Code: exitBusy, Err: fmt.Errorf("another key is in the way of the lock %q", name),
+		return &cmdline.Error{Code: cmdline.ExitNotNow, Err: fmt.Errorf("another key is in the way of the lock %q", name),
 			Hint: describeForeignKey(name, kv)}
 	}
-	return &cmdline.Error{Code: exitBusy, Err: fmt.Errorf("an earlier run of %q has not ended", name),
+	return &cmdline.Error{Code: cmdline.ExitNotNow, Err: fmt.Errorf("an earlier run of %q has not ended", name),
 		Hint: describeHolders(name, v)}
 }

@@ -18,9 +18,6 @@ import (
 	"holdfast/internal/lib/wakeup"
 )
 
-// exitBusy is the exit code for "not now, and nothing was changed". It is EX_TEMPFAIL of sysexits.h.
-const exitBusy = 75
-
 // errPlaceLost is the reason to queue again.
 var errPlaceLost = errors.New("the place in the queue is lost")
 
@@ -166,7 +163,7 @@ func (p *place) explainWait() (done func()) {
 
 // busy returns the error for a caller whose time has passed.
 func (p *place) busy() error {
-	err := &cmdline.Error{Code: exitBusy,
+	err := &cmdline.Error{Code: cmdline.ExitNotNow,
 		Err: fmt.Errorf("somebody else holds the lock %q, and --timeout=%s has passed", p.name, *p.maxWait)}
 	if foreignKey(p.name, p.seen.kvs[:p.position(p.seen)]) != nil {
 		err.Err = fmt.Errorf("another key is in the way of the lock %q, and --timeout=%s has passed",

@@ -38,7 +38,7 @@ own children can survive.`,
 	cmd.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
 		args, command := splitCommand(cmd, args)
 		switch {
-		case len(args) != 2 || cmd.ArgsLenAtDash() == 1 && len(command) == 0: // the value was forgotten
+		case len(args) != 2 || cmd.ArgsLenAtDash() > 0 && len(command) == 0: // the value or the command is missing
 			return cmdline.BadArguments("register takes a key and a value, and after -- an optional command")
 		case args[0] == "":
 			return cmdline.BadArguments("the key must not be empty")

@@ -79,7 +79,7 @@ func (s *session) unlock(ctx context.Context, name, holder string) (bool, error)
 		return false, err
 	}
 	if !r.Succeeded && len(r.Responses[0].GetResponseRange().Kvs) > 0 {
-		return false, cmdline.WithExitCode(exitBusy,
+		return false, cmdline.WithExitCode(cmdline.ExitNotNow,
 			fmt.Errorf("%s has just taken its slot of %q again, so the slot stays", shell.Text(holder), name))
 	}
 	if own.Lease != 0 {
