@@ -10,7 +10,6 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/status"
 
 	"holdfast/internal/cli/cmdline"
@@ -19,9 +18,6 @@ import (
 )
 
 const (
-	// After a change, the prefix is read when it has been quiet for quietTime, but after maxSettleTime at the latest.
-	quietTime     = 200 * time.Millisecond
-	maxSettleTime = 2 * time.Second
 	// rereadInterval is how often the prefix is read without a known change. That covers all that a watch can miss.
 	rereadInterval = time.Minute
 	// retryPause comes after a read without an answer, and after a watch that has ended.
@@ -35,6 +31,7 @@ const (
 type follower struct {
 	*folderExport
 	client  *clientv3.Client // nil until the login has worked, and after a failed read
+	watch   *prefixWatch     // of client, or nil
 	hasRead bool             // the settings have worked once
 	problem string           // why the files may be outdated, as it was last reported
 
@@ -62,14 +59,20 @@ func (f *follower) run(ctx context.Context) error {
 			// The next attempt logs in anew. A restored etcd never answers a request with a token from before.
 			f.disconnect()
 			sleep(ctx, wait)
-		} else {
-			f.awaitChange(ctx, revision, wait)
+			continue
 		}
+		if !f.watch.covers(revision) {
+			f.watch.stop()
+			f.watch = watchPrefix(ctx, f.client, f.prefix, revision)
+		}
+		f.watch.await(ctx, wait)
 	}
 	return nil
 }
 
 func (f *follower) disconnect() {
+	f.watch.stop()
+	f.watch = nil
 	if f.client != nil {
 		f.client.Close()
 		f.client = nil
@@ -123,6 +126,11 @@ func (f *follower) report(ctx context.Context, err error) {
 		fmt.Fprintln(f.cmd.ErrOrStderr(), "The files follow the prefix again.")
 	case isPassing(err):
 		cmdline.Warn(f.cmd, "%s: %v.", problem, connect.PlainError(ctx, err))
+		if !f.hasRead { // a wrong address looks like an outage
+			if hint := f.connector.Hint(err, f.connector.Spec.Endpoints, f.connector.Timeout); hint != "" {
+				fmt.Fprintln(f.cmd.ErrOrStderr(), hint)
+			}
+		}
 	default:
 		cmdline.Warn(f.cmd, "%s.", problem)
 	}
@@ -171,56 +179,6 @@ func (f *follower) reloadIfDue(ctx context.Context) time.Duration {
 	f.reloadAt = time.Now().Add(f.reloadPause)
 	cmdline.Warn(f.cmd, "%v. The next attempt is in %v.", err, f.reloadPause)
 	return f.reloadPause
-}
-
-// awaitChange returns when the prefix should be read again: once its changes after revision have settled, after its
-// watch has ended, or after limit.
-func (f *follower) awaitChange(ctx context.Context, revision int64, limit time.Duration) {
-	ctx, cancel := context.WithTimeout(ctx, limit)
-	defer cancel()
-	changes := f.changesAfter(ctx, revision)
-	select {
-	case <-changes:
-	case <-ctx.Done():
-		return
-	}
-	for settled := time.After(maxSettleTime); ; {
-		select {
-		case <-changes:
-			continue
-		case <-time.After(quietTime):
-		case <-settled:
-		case <-ctx.Done():
-		}
-		return
-	}
-}
-
-// changesAfter returns a channel that gets a value whenever the prefix may have changed, until ctx ends.
-func (f *follower) changesAfter(ctx context.Context, revision int64) <-chan struct{} {
-	changes := make(chan struct{}, 1)
-	notify := func() {
-		select {
-		case changes <- struct{}{}:
-		default:
-		}
-	}
-	client := f.client
-	go func() { // Watch itself waits for a member
-		for range client.Watch(clientv3.WithRequireLeader(ctx), f.prefix, clientv3.WithPrefix(), clientv3.WithRev(revision+1)) {
-			notify()
-		}
-		sleep(ctx, retryPause) // a watch that is always refused must not make the reads spin
-		notify()
-	}()
-	go func() {
-		// If no member is left, the cluster may come back from a backup. The watch would then resume in silence, and
-		// wait for a revision of the future.
-		if client.ActiveConnection().WaitForStateChange(ctx, connectivity.Ready) {
-			notify()
-		}
-	}()
-	return changes
 }
 
 // sleep waits until the time has passed or ctx has ended.
