@@ -21,7 +21,7 @@ const (
 var peerCalls = []string{
 	callReport, callRepair, browseapi.CallBusy, browseapi.CallRecord,
 	renewal.CallRenew, renewal.CallAssure, server.CallMayRenew, archiver.CallTimeline, follow.CallFollow,
-	tenantapi.CallTenants,
+	tenantapi.CallTenants, archiver.CallCover,
 }
 
 // handlePeerCalls sets the handlers that need the server. The archiver and the follower set their own.

@@ -39,6 +39,7 @@ func New(c Config) *Node {
 	n.current.Store(newHandle(n.life, n.jobsConfig(), m))
 	n.applied.Store(new(m.State()))
 	n.leaderChanged.init()
+	n.beganLeading.init()
 	n.stateChanged.init()
 
 	// The first two create the parts that the others hold by pointer.

@@ -55,6 +55,10 @@ func (r *reportedTime) validAt(applied ident.Position) bool {
 // Then the result is the time that a new entry would carry. Otherwise it is that of the last applied entry or report.
 func (n *Node) ClusterTime() (elapsed uint64, leading bool) { return n.time.clusterTime() }
 
+// NextLeadership returns a channel that is closed when ClusterTime next begins to report that this member leads. To
+// miss no election, call it before ClusterTime.
+func (n *Node) NextLeadership() <-chan struct{} { return n.beganLeading.next() }
+
 func (k *timekeeper) clusterTime() (elapsed uint64, leading bool) {
 	applied := k.shared.applied.Load()
 	if l := k.shared.leading.Load(); l != nil && l.ready && !k.trust.atLeast(Accused) {

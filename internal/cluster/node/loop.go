@@ -515,6 +515,7 @@ func (l *loopState) updateLeadership() {
 				l.time.requestEntry() // the next leader can no longer inherit that time
 			}
 			l.input.signal() // changes and reads may have waited for this
+			l.shared.beganLeading.notify()
 		}
 	}
 	if old, leader := l.shared.status.Load(), shownLeader(l.state); old.Leader != leader || old.Term != l.state.Term {

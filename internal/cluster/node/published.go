@@ -21,6 +21,7 @@ type published struct {
 	leading       atomic.Pointer[leaderTerm]
 	followers     atomic.Pointer[[]Follower] // see Followers
 	leaderChanged broadcast                  // the term or the leader that this member knows
+	beganLeading  broadcast                  // see Node.NextLeadership
 	ready         chan struct{}              // see Node.Ready
 
 	// The applier writes these, or the writer while the applier is parked.

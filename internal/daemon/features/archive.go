@@ -54,5 +54,6 @@ func (s *Set) openArchiver(o *wiring.Options) error {
 		Interval: o.Sizes.ArchiveInterval, FanIn: o.Sizes.ArchiveFanIn,
 	})
 	n.Peers.HandleCall(archiver.CallTimeline, s.archiver.FolderForPeer)
+	n.Peers.HandleCall(archiver.CallCover, s.archiver.CoverForPeer)
 	return nil
 }

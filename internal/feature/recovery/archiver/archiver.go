@@ -3,14 +3,15 @@
 //
 // Each second it takes a snapshot of the store, waits until a majority of the members has confirmed that state, and writes
 // what has changed since its last file. In the background it merges files, writes base backups and removes what is too old.
-// The Archivers of the other members poll how far the archive has come.
+// The Archivers of the other members poll how far the archive has come. Where no leader will write the last changes, a
+// member writes them itself (remainder.go).
 //
 // Package archive explains the terms. The spool is a folder on the local disk that takes the segments during an outage.
 //
 // Invariants:
 //
-//	T1  Only what was committed and confirmed is written. So the archive is never ahead of the cluster, and
-//	    a member whose state is wrong cannot spoil it.
+//	T1  Only what was committed is written, so the archive is never ahead of the cluster. A majority has confirmed it
+//	    too, except under T9, so a member whose state is wrong cannot spoil the archive.
 //	T2  A file is only ever added to a timeline whose past is this store's own. Otherwise a new timeline begins. A writer
 //	    leaves its timeline when it finds a file of another past there.
 //	T3  Two members that write at the same time do no harm: their files hold the same, under different names.
@@ -20,6 +21,8 @@
 //	T6  A file is removed only when another one that was read back replaces it, or when it is too old.
 //	T7  While this member knows that the last state could not be restored, it reports a failure.
 //	T8  A member with a key writes no plain file. A member without one writes nothing to an archive that has an encrypted timeline.
+//	T9  What a member has applied when it stops, or a leader when it loses its quorum, is written without confirmation,
+//	    unless the member's state is in doubt. So after an orderly stop the archive has every acknowledged write.
 //
 // The only state outside the object store are local records of the store: the timeline that was last seen, which distinguishes an
 // unreachable archive from one that never existed, and the order to begin a new timeline.
@@ -30,8 +33,8 @@ package archiver
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
-	"math"
 	"runtime/debug"
 	"sync"
 	"sync/atomic"
@@ -41,6 +44,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"holdfast/internal/cluster/node"
+	"holdfast/internal/cluster/quorum"
 	"holdfast/internal/cluster/revtime"
 	"holdfast/internal/feature/recovery/archive"
 	"holdfast/internal/feature/recovery/backupsource"
@@ -63,6 +67,12 @@ type Node interface {
 	Hold() (*node.Handle, error)
 	// ClusterTime reports whether this member leads and knows the time.
 	ClusterTime() (elapsed uint64, leading bool)
+	// NextLeadership returns a channel that is closed when this member next begins to lead.
+	NextLeadership() <-chan struct{}
+	// LeaderContact says when this member has last led or heard a leader.
+	LeaderContact() quorum.Contact
+	// Corrupt reports whether this member's state is in doubt, as in a quarantine.
+	Corrupt() bool
 	// Applied returns the applied record after the last entry.
 	Applied() store.Applied
 	// NewID returns an id that no run of this member has used.
@@ -131,6 +141,8 @@ type Archiver struct {
 	segments        atomic.Int64                     // that were written
 	skippedTo       atomic.Int64                     // the revision at which the writer's last gap ends
 
+	finishing atomic.Bool // the member stops, and may have taken its last snapshot; see CoverForPeer
+
 	sawEncrypted atomic.Bool // maintenance has seen an encrypted timeline; see checkStillPlain
 
 	archivedSnapshots chan *snapshot // see awaitArchivedSnapshot
@@ -146,6 +158,7 @@ type Archiver struct {
 	backupID          uint64 // that this member has put into the log since it leads, 0 if it has not yet
 	attemptedBackupID uint64 // the backup ID with which it has last tried to begin a timeline
 	timelineWriter    *timelineWriter
+	owesRemainder     bool // this member has led, and knows of no successor yet
 	follower          followerState
 	nextProbe         time.Duration // when checkWritable is due
 	advancedAt        time.Duration // when the archive last advanced
@@ -203,12 +216,13 @@ func (a *Archiver) recoverPanic(ctx context.Context, task func(context.Context))
 // runWriter writes the latest changes once in each Interval while this member leads. Otherwise it polls how
 // far the leader has written.
 func (a *Archiver) runWriter(ctx context.Context) {
-	for pause := time.Duration(0); clock.Sleep(ctx, a.Clock, pause) == nil; {
-		began, period := a.Clock.Now(), a.Interval
+	for ctx.Err() == nil {
+		began, period, elected := a.Clock.Now(), a.Interval, a.Node.NextLeadership()
 		_, leading := a.Node.ClusterTime()
 		var err error
 		if leading {
 			a.Metrics.ahead.Set(notCompared)
+			a.owesRemainder = true
 			err = a.write(ctx, false)
 		} else {
 			a.stopWriting()
@@ -217,7 +231,7 @@ func (a *Archiver) runWriter(ctx context.Context) {
 			// A follower would never learn of a later test that passes. A new leader reads the last result.
 			a.Metrics.restoreTestFailed.Set(0)
 			if err = a.pollProgress(ctx); err == nil {
-				err = a.checkWritable(ctx)
+				err = errors.Join(a.writeAfterLostQuorum(ctx), a.checkWritable(ctx))
 			}
 		}
 		if ctx.Err() != nil {
@@ -225,25 +239,19 @@ func (a *Archiver) runWriter(ctx context.Context) {
 		}
 		a.reportOutage(err, leading)
 		a.expireCompactionHold()
-		pause = max(period-(a.Clock.Now()-began), a.Interval/10)
+		a.pause(ctx, max(period-(a.Clock.Now()-began), a.Interval/10), elected)
 	}
-	a.writeFinalSegment()
+	a.writeAtStop()
 }
 
-// writeFinalSegment archives the last changes when the only member of a cluster stops, within shutdownTimeout. In a larger
-// cluster the next leader does that. A member is alone if Confirmed is MaxUint64: it needs nobody to confirm its state.
-func (a *Archiver) writeFinalSegment() {
-	if a.timelineWriter == nil || a.Integrity.Confirmed() != math.MaxUint64 {
-		return
-	}
-	ctx, cancel := context.WithCancel(context.Background())
-	defer cancel()
-	go func() {
-		defer cancel()
-		_ = clock.Sleep(ctx, a.Clock, shutdownTimeout) // an error means that the write is done
-	}()
-	if err := a.write(ctx, true); err != nil {
-		a.Logger.Warn("the last changes are not in the archive yet; they will be written when there is a leader again", zap.Error(err))
+// pause waits for d, or until ctx ends or elected is closed.
+func (a *Archiver) pause(ctx context.Context, d time.Duration, elected <-chan struct{}) {
+	timer := a.Clock.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-timer.C():
+	case <-elected:
+	case <-ctx.Done():
 	}
 }
 

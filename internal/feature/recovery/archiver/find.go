@@ -29,6 +29,7 @@ type followerState struct {
 type timelineMatch struct {
 	timeline archive.Timeline
 	end      archive.RestorePoint
+	endID    uint64 // the backup ID in the file that has end
 	// rank is the place of the timeline's latest backup ID among those that the store knows, or -1. The higher it is, the
 	// more recently the store has been part of the timeline.
 	rank      int
@@ -115,7 +116,7 @@ func (a *Archiver) matchTimeline(ctx context.Context, timeline archive.Timeline)
 	}
 	folderRank := slices.IndexFunc(backups, func(b machine.BackupMark) bool { return archive.TimelineFolder(b.ID) == timeline.Folder })
 	newestFileRank := indexOfBackup(backups, header.BackupID)
-	m.rank, m.mine = max(folderRank, newestFileRank), newestFileRank >= 0
+	m.rank, m.mine, m.endID = max(folderRank, newestFileRank), newestFileRank >= 0, header.BackupID
 	if m.locked != nil {
 		cluster, err := timeline.Cluster(ctx)
 		m.foreign = cluster != 0 && cluster != a.Node.ClusterID() && m.rank < 0

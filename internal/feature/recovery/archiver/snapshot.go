@@ -36,6 +36,19 @@ const (
 // openSnapshot takes a snapshot and waits until a majority has the same state, so that a faulty member cannot spoil the
 // archive.
 func (a *Archiver) openSnapshot(ctx context.Context) (*snapshot, error) {
+	snap, err := a.takeSnapshot()
+	if err != nil {
+		return nil, err
+	}
+	if err := a.waitConfirmed(ctx, snap.applied.Position.Index); err != nil {
+		snap.close()
+		return nil, err
+	}
+	return snap, nil
+}
+
+// takeSnapshot takes a snapshot that no other member has confirmed yet.
+func (a *Archiver) takeSnapshot() (*snapshot, error) {
 	h, err := a.Node.Hold()
 	if err != nil {
 		return nil, err
@@ -46,11 +59,7 @@ func (a *Archiver) openSnapshot(ctx context.Context) (*snapshot, error) {
 	}
 	h.DB.Leave()
 	snap := &snapshot{store: h, Snapshot: h.DB.Snapshot(), takenAt: a.Clock.Wall()}
-	err = snap.read()
-	if err == nil {
-		err = a.waitConfirmed(ctx, snap.applied.Position.Index)
-	}
-	if err != nil {
+	if err := snap.read(); err != nil {
 		snap.close()
 		return nil, err
 	}
@@ -111,13 +120,14 @@ func (a *Archiver) throttled(ctx context.Context, visit func(*archive.Row) error
 	}
 }
 
-// waitConfirmed waits until a majority has confirmed this member's state at an index or a later one.
+// waitConfirmed waits until a majority has confirmed this member's state at an index or a later one. A member
+// that no longer leads gives up at once, because it may have a remainder to write.
 func (a *Archiver) waitConfirmed(ctx context.Context, index ident.Index) error {
 	for began := a.Clock.Now(); a.Integrity.Confirmed() < index; {
 		if err := clock.Sleep(ctx, a.Clock, confirmPollInterval); err != nil {
 			return err
 		}
-		if a.Clock.Now()-began > confirmTimeout {
+		if _, leading := a.Node.ClusterTime(); !leading || a.Clock.Now()-began > confirmTimeout {
 			return fmt.Errorf("%w at entry %d", errUnconfirmed, index)
 		}
 	}

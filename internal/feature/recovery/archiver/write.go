@@ -2,6 +2,7 @@ package archiver
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -25,6 +26,8 @@ type timelineWriter struct {
 	end       archive.Position // of the last segment
 	writtenAt time.Duration    // when the last segment was written
 	pending   pendingPoints
+	// previousID is the backup ID of the timeline's last file, for a member that could commit none of its own.
+	previousID uint64
 
 	// See checkForeignWriter.
 	start       archive.Position // where this member has begun
@@ -48,7 +51,8 @@ const maxSegmentBytes = 64 << 20
 var errLarge = errors.New("too much has changed at once")
 
 // write archives what has changed since the last segment. During a long outage the changes go to the spool on the local disk
-// instead, and the error is still returned. stopping says that the member shuts down, so that it spools without delay.
+// instead, and the error is still returned. stopping says that the member shuts down, so that it waits for no
+// confirmation (T9), and spools without delay.
 func (a *Archiver) write(ctx context.Context, stopping bool) error {
 	if a.timelineWriter == nil {
 		if err := a.begin(ctx); err != nil {
@@ -56,8 +60,16 @@ func (a *Archiver) write(ctx context.Context, stopping bool) error {
 		}
 	}
 	w := a.timelineWriter
-	snap, err := a.openSnapshot(ctx)
-	if err != nil {
+	var snap *snapshot
+	var err error
+	if stopping {
+		snap, err = a.takeSnapshot()
+	} else {
+		snap, err = a.openSnapshot(ctx)
+	}
+	if _, leading := a.Node.ClusterTime(); errors.Is(err, errUnconfirmed) && !leading {
+		return nil // that is no failure of the archive
+	} else if err != nil {
 		return err
 	}
 	handedOver := false
@@ -66,7 +78,7 @@ func (a *Archiver) write(ctx context.Context, stopping bool) error {
 			snap.close()
 		}
 	}()
-	if _, leading := a.Node.ClusterTime(); !leading {
+	if _, leading := a.Node.ClusterTime(); !leading && !stopping {
 		return nil
 	}
 	if err := a.addRestorePoint(w, snap); err != nil {
@@ -76,7 +88,7 @@ func (a *Archiver) write(ctx context.Context, stopping bool) error {
 		return a.spoolChanges(ctx, w, snap) // the pending restore points would be lost
 	}
 	if err = a.archiveChanges(ctx, w, snap, stopping); err == nil {
-		handedOver = a.offerSnapshot(w, snap)
+		handedOver = !stopping && a.offerSnapshot(w, snap)
 	} else if a.timelineWriter != nil && a.spoolDue() {
 		_ = a.spoolChanges(ctx, w, snap) // it has logged the failure
 	}
@@ -258,7 +270,8 @@ func rowsFromStore(ctx context.Context, snap *snapshot, after, last ident.Revisi
 func (a *Archiver) writeSegment(ctx context.Context, w *timelineWriter, snap *snapshot, points []archive.RestorePoint, rows []archive.Row, large bool) error {
 	f := archive.File{Level: archive.Segment, Start: w.end, End: points[len(points)-1].Position}
 	f.Times = archive.TimeRangeOf(points)
-	header := archive.Header{Level: archive.Segment, MachineVersion: snap.applied.MachineVersion, BackupID: a.backupID, Start: w.end}
+	header := archive.Header{Level: archive.Segment, MachineVersion: snap.applied.MachineVersion, Start: w.end,
+		BackupID: cmp.Or(w.previousID, a.backupID)}
 	// A store recognizes its files by the backup ID in the header, but remembers only the last few IDs. So prefer the
 	// latest to this leader's own, unless it was committed after the end of the file.
 	backups, err := machine.ReadBackups(snap)
