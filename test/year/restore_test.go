@@ -144,7 +144,14 @@ func (w *walk) restoreOn(on *machine, s source) {
 	mayReuseRevisions := !s.knowsLater && s.history != w.past.history
 	w.restoreFrom(s, func(command string) (string, error) {
 		values := variables{"MEMBERS": words(w.members), "OWNER": s.owner, "RESTORE": command}
-		return w.tryPaste(on, "restore", values, hooks{asks: func(string) { w.setBack(s.point) }})
+		// With a time or a revision, the members run until after the question.
+		confirmed := false
+		return w.tryPaste(on, "restore", values, hooks{asks: func(string) { confirmed = true }, reaches: func() {
+			if confirmed && w.running() == 0 {
+				confirmed = false
+				w.setBack(s.point)
+			}
+		}})
 	})
 	for _, m := range w.members {
 		m.dataDir = dataDir{}

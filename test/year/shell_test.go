@@ -64,8 +64,11 @@ func (w *walk) tryPaste(on *machine, name string, values variables, h hooks) (st
 	h.waits = w.bringBack
 	if w.interrupt != nil {
 		// Each interruptible block reaches at least two machines while all members run.
-		passed := w.random.IntN(2)
+		passed, reaches := w.random.IntN(2), h.reaches
 		h.reaches = func() {
+			if reaches != nil {
+				reaches()
+			}
 			if w.interrupt == nil || w.running() < len(w.members) {
 				return
 			}

@@ -14,8 +14,22 @@ import (
 	"holdfast/internal/lib/shell"
 )
 
+// serviceDirectory is the folder that holds the data directory of the packaged service.
+const serviceDirectory = "/var/lib/holdfast"
+
+// isForService reports whether a restore makes the data of the packaged service, as the manual's block does. The
+// service has its own settings, and a command that starts the member without them would make a second cluster.
+func isForService(o *restore.Options) bool {
+	return len(o.Members) == 1 && filepath.Dir(filepath.Clean(o.DataDir)) == serviceDirectory
+}
+
 // printStartCommand prints the command that starts a restored member. It names peer URLs that are not the default.
 func printStartCommand(cmd *cobra.Command, o restore.Options, r restore.Result) error {
+	if isForService(&o) {
+		_, err := fmt.Fprintf(cmd.ErrOrStderr(), "The service uses it once it is %s/member. See %s.\n",
+			serviceDirectory, remedy.InManual(remedy.Restore.Block))
+		return err
+	}
 	words := []string{"holdfast", "serve", "--data-dir", o.DataDir, "--name", o.Name, "--initial-cluster-token", o.Token, "--initial-cluster", config.FormatMembers(o.Members)}
 	for _, m := range o.Members {
 		if peers := config.FormatURLs(m.PeerURLs); m.Name == o.Name && peers != defaultPeerURLs {

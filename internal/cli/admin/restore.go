@@ -106,7 +106,8 @@ func (t *tool) restoreCommand() *cobra.Command {
 	token.DefValue, token.Usage = "", "token that distinguishes the new cluster from all others; the same for all its members (default derived from the source)"
 	g.addBumpFlags(c, safeBump)
 	bump := c.Flags().Lookup("bump-revision")
-	bump.DefValue, bump.Usage = "0", bump.Usage+" (default: as many billions as lead above every revision in the source)"
+	bump.DefValue, bump.Usage = "0", bump.Usage+" (default: far above every revision in the source; "+
+		"for backups and one member, also by the clock)"
 	state.addTo(c.Flags())
 	connect.AddAllowUnencrypted(c.Flags(), &allowUnencrypted)
 	c.Flags().StringVar(&walDir, "wal-dir", "", "the `directory` for the new member's log (default: the data directory)")
@@ -119,19 +120,6 @@ func (t *tool) restoreCommand() *cobra.Command {
 func setDefaultToken(cmd *cobra.Command, o *restore.Options, source string) {
 	if !cmd.Flags().Changed("initial-cluster-token") {
 		o.Token = "restored-" + source
-	}
-}
-
-// raiseAbove sets the revision bump so that the new cluster begins above
-// highest, the last revision in the backups or archive, which clients may have
-// seen. An explicit --bump-revision stays, with a warning if it is too small.
-func raiseAbove(cmd *cobra.Command, o *restore.Options, restored, highest ident.Revision) {
-	switch enough := archive.BumpAbove(restored, highest); {
-	case !cmd.Flags().Changed("bump-revision"):
-		o.BumpRevision = enough
-	case o.BumpRevision < int64(highest-restored):
-		fmt.Fprintf(cmd.ErrOrStderr(), "Warning: %s has revisions up to %d, above those of the new cluster. A client that has seen them misses changes "+
-			"without an error; --bump-revision=%d avoids that.\n", o.From, highest, enough)
 	}
 }
 
@@ -165,8 +153,7 @@ func restoreBackups(cmd *cobra.Command, o restore.Options, keys connect.Keys, wa
 		cmdline.Warn(cmd, "this directory may have backups of several clusters, for example after a restore or a start with an empty data directory. "+
 			"Check with \"holdfast backup list\" that this is the backup that you want. --at chooses another.")
 	}
-	highest := slices.MaxFunc(slices.Concat(chains...), func(a, b backup.File) int { return cmp.Compare(a.Revision, b.Revision) }).Revision
-	raiseAbove(cmd, &o, cmp.Or(want.Revision, last.Revision), highest)
+	raiseAboveBackups(cmd, &o, cmp.Or(want.Revision, last.Revision), slices.Concat(chains...), time.Now())
 	err = runRestore(cmd, o, func(progress *terminal.Progress) (restore.Result, error) {
 		return restore.Backup(cmd.Context(), o, chain, want.Revision, func(bytes, of int64) {
 			progress.Set("%s of %s read", shell.Size(bytes), shell.Size(of))

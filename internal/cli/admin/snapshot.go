@@ -13,10 +13,8 @@ import (
 	"holdfast/internal/cli/terminal"
 	"holdfast/internal/config"
 	"holdfast/internal/feature/migrate/etcdfile"
-	"holdfast/internal/feature/recovery/archive"
 	"holdfast/internal/feature/recovery/restore"
 	"holdfast/internal/lib/crypt"
-	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/shell"
 	"holdfast/internal/state/machine"
 	"holdfast/internal/state/mvcc"
@@ -109,10 +107,6 @@ func snapshotExportCommand() *cobra.Command {
 	return c
 }
 
-// safeBump is the default by which a restore raises the revision. It is far more than a cluster
-// writes between a backup and the loss of its data.
-const safeBump = archive.DefaultRevisionBump
-
 // defaultPeerURLs is the default of --listen-peer-urls and --initial-advertise-peer-urls.
 const defaultPeerURLs = "http://localhost:2380"
 
@@ -186,6 +180,7 @@ func (t *tool) snapshotRestoreCommand() *cobra.Command {
 			}
 			defer o.DirKeys.Ring.Close()
 			o.SkipChecksum, o.WALDir, o.Nested = skipHash, walDir, t.etcdutl
+			raiseAboveSnapshot(cmd, &o, time.Now())
 			return restoreSnapshot(cmd, o)
 		}),
 	}
@@ -196,6 +191,9 @@ func (t *tool) snapshotRestoreCommand() *cobra.Command {
 	f.BoolVar(&skipHash, "skip-hash-check", false, "accept a file without a checksum at its end, such as one copied from a data directory")
 	f.Uint64("initial-memory-map-size", 0, "accepted for compatibility; has no effect because the file is only read")
 	g.addBumpFlags(c, defaultBump)
+	if bump := f.Lookup("bump-revision"); !t.etcdutl {
+		bump.DefValue, bump.Usage = "0", bump.Usage+" (default: a billion; for one member, also by the clock)"
+	}
 	return c
 }
 
@@ -239,22 +237,6 @@ func restoreSnapshot(cmd *cobra.Command, o restore.Options) error {
 // maxOrphans is how many leases without a recorded TTL a restore names.
 const maxOrphans = 10
 
-// adviseAfterRecovery says how to restore a revision of a cluster that "holdfast recover" has raised since. The default
-// cannot follow the clock as a recovery does, because members that restore separately must agree.
-func adviseAfterRecovery(restored ident.Revision, defaultBump int64, now time.Time) string {
-	const (
-		condition = "If \"holdfast recover\" has run since this state was saved, clients know far higher revisions: "
-		restart   = "If in doubt, restart the clients that watch."
-	)
-	bump, ok := archive.BumpAboveClock(restored, now)
-	if !ok {
-		return condition + "the clock of this machine cannot be right, so set it, and restore again to learn the " +
-			"--bump-revision that leads above them. " + restart
-	}
-	return fmt.Sprintf("%sthen restore again with --bump-revision=%d, and give all members that same number. %s",
-		condition, max(bump, defaultBump), restart)
-}
-
 // runRestore calls do, and prints what the new data directory contains.
 func runRestore(cmd *cobra.Command, o restore.Options, do func(*terminal.Progress) (restore.Result, error)) error {
 	stderr := cmd.ErrOrStderr()
@@ -268,20 +250,12 @@ func runRestore(cmd *cobra.Command, o restore.Options, do func(*terminal.Progres
 	printf("Made %s: member %s (%v) of cluster %v.", o.DataDir, o.Name, r.Identity.Member, r.Identity.Cluster)
 	printf("It is at revision %d with %s, %s, %s and %s.", r.Revision,
 		shell.Count(r.Keys, "key"), shell.Count(r.Leases, "lease"), shell.Count(r.Users, "user"), shell.Count(r.Roles, "role"))
-	if r.Compacted != mvcc.NeverCompacted {
+	if r.Bump > 0 {
+		printf("The revision was raised by %d, and all earlier ones count as compacted, so watchers list again.", r.Bump)
+	} else if r.Compacted != mvcc.NeverCompacted {
 		printf("Revisions below %d are compacted.", r.Compacted)
 	}
-	if o.BumpRevision > 0 {
-		printf("The revision was raised by %d and all earlier ones were marked as compacted, so that no client mistakes restored data for what it "+
-			"saw before; --bump-revision=0 --mark-compacted=false keeps the revisions.", o.BumpRevision)
-	}
-	if o.BumpRevision > 0 && o.Timeline == "" && !cmd.Flags().Changed("bump-revision") {
-		printf("%s cannot show which revisions clients have seen since. If an earlier restore of it has served clients, they know revisions above %d: "+
-			"then restore again with --bump-revision=%d, or a billion more for each further restore.", o.From, r.Revision, o.BumpRevision+safeBump)
-	}
-	if o.BumpRevision > 0 && !cmd.Flags().Changed("bump-revision") {
-		printf("%s", adviseAfterRecovery(r.Revision-ident.Revision(o.BumpRevision), o.BumpRevision, time.Now()))
-	}
+	adviseOnBump(cmd, &o, &r)
 	for i, orphan := range r.Orphans {
 		if i == maxOrphans {
 			printf("Warning: the same holds for %s.", shell.Count(len(r.Orphans)-i, "more lease"))
@@ -309,6 +283,6 @@ func runRestore(cmd *cobra.Command, o restore.Options, do func(*terminal.Progres
 	}
 	return output.ResultIfJSON(cmd, output.Object{"dataDir": o.DataDir, "name": o.Name, "token": o.Token,
 		"member": r.Identity.Member.String(), "cluster": r.Identity.Cluster.String(),
-		"revision": r.Revision, "bumpRevision": o.BumpRevision,
+		"revision": r.Revision, "bumpRevision": r.Bump,
 		"keys": r.Keys, "leases": r.Leases, "users": r.Users, "roles": r.Roles})
 }

@@ -36,7 +36,7 @@ func warnOfRunningClusters(cmd *cobra.Command, o restore.Options, r restore.Resu
 		warn("this etcd member is one of several, and the new member cannot join the others: stop all of them before it starts, or clients write to " +
 			"two stores; to move a cluster that runs, use --follow instead")
 	}
-	if len(o.Members) == 1 {
+	if len(o.Members) == 1 && !isForService(&o) {
 		fmt.Fprintln(cmd.ErrOrStderr(), "It is a cluster of its own, and refuses to start while another address of its --peers or --initial-cluster answers with data.")
 	}
 }

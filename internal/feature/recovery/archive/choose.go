@@ -150,8 +150,8 @@ func BumpAbove(restored, highest ident.Revision) int64 {
 
 // descendsFrom reports whether s began with the data of an earlier timeline, or with that of its parent. If no parent is
 // recorded, the revisions tell: a restore adds a multiple of DefaultRevisionBump to a revision that the earlier timeline had
-// (or nearly had), and a recovery records that revision. A timeline without any record of its origin also counts if it
-// has the same cluster id.
+// (or nearly had), or records that revision, as a recovery does. A timeline without any record of its origin also
+// counts if it has the same cluster id.
 func (s *Summary) descendsFrom(earlier *Summary) bool {
 	if s.Parent != "" {
 		return s.Parent == earlier.Timeline.Folder || s.Parent == earlier.Parent
@@ -161,7 +161,7 @@ func (s *Summary) descendsFrom(earlier *Summary) bool {
 	bumped := distance >= DefaultRevisionBump && distance%DefaultRevisionBump <= reach
 	jumped := s.jump.From >= earlier.Revision && s.jump.From-earlier.Revision <= reach
 	sameCluster := s.Cluster != 0 && s.Cluster == earlier.Cluster
-	return bumped || sameCluster && (jumped || s.guessed)
+	return bumped || jumped && s.jump.ByRestore || sameCluster && (jumped || s.guessed)
 }
 
 // Related returns, in order, all[one] and the timelines that are linked to it by descent, directly or through others.

@@ -27,6 +27,14 @@ func TestChooseAfterRecovery(t *testing.T) {
 			t.Errorf("with a jump from %d the choice is %v, %v", from, s, err)
 		}
 	}
+	// Only the jump of a restore links a timeline with that of another cluster.
+	for byRestore, want := range map[bool]string{true: "other", false: ""} {
+		other := timeline("other", "", 3_156_400_012_350, 3, 4)
+		other.Cluster, other.jump = 8, Jump{From: 5, To: other.Revision, ByRestore: byRestore}
+		if s, err := Choose([]Summary{old, other}, "", RecoveryTarget{}); s.Timeline.Folder != want {
+			t.Errorf("with %+v the choice is %v, %v", other.jump, s, err)
+		}
+	}
 	for name, all := range map[string][]Summary{
 		"it continues its timeline": {timeline("old", "", 1, 1, 5), recovered},
 		"it begins another":         {old, recovered, timeline("again", "old", 10, 5, 6)},

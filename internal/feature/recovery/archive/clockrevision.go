@@ -7,8 +7,8 @@ import (
 )
 
 // A history may be lost before anybody has copied it. The next one then knows nothing of the revisions that clients
-// have seen there. Only the wall clock is common to both, so "holdfast recover" takes its revision from the clock, and
-// a restore that may follow a recovery must lead above that.
+// have seen there. Only the wall clock is common to both, so "holdfast recover" takes its revision from the clock. So
+// does a restore of backups or of a snapshot into one member. Any other restore that follows these must lead above that.
 
 const (
 	// RevisionsPerSecond is the pace of that clock. A recovered cluster must make fewer revisions on average.
@@ -29,6 +29,17 @@ func ClockRevision(now time.Time) (_ ident.Revision, ok bool) {
 		return 0, false
 	}
 	return ident.Revision((now.UnixMilli() - revisionEpoch*1000) * (RevisionsPerSecond / 1000)), true
+}
+
+// BumpForAge returns the least bump for a state that was saved at some time. It grows at the pace of the clock. So each
+// restore of that state begins above the one before, even if its revisions are ahead of ClockRevision. A time that
+// cannot be right counts as now.
+func BumpForAge(saved, now time.Time) int64 {
+	then, plausible := ClockRevision(saved)
+	if clock, _ := ClockRevision(now); plausible && clock > then {
+		return DefaultRevisionBump + int64(clock-then)
+	}
+	return DefaultRevisionBump
 }
 
 // BumpAboveClock returns the multiple of DefaultRevisionBump that raises a restored revision above those of any cluster

@@ -245,4 +245,15 @@ func TestJumpFormat(t *testing.T) {
 	golden[len(jumpMagic)+5] ^= 1
 	check(t, tl.ObjectStore.Put(ctx, jumpName, golden))
 	expect(Jump{})
+
+	golden[len(jumpMagic)+5] ^= 1 // "restore-jump" has the same format
+	want.ByRestore = true
+	check(t, tl.WriteJump(ctx, want))
+	expect(want)
+	if written, err := tl.ObjectStore.Read(ctx, "restore-jump", 0, 100); err != nil || !bytes.Equal(written, golden) {
+		t.Errorf("%x is written: %v", written, err)
+	}
+	if got, ok := ParseJump([]byte("26 3156000012350 restore")); got != want || !ok {
+		t.Errorf("the local record is read as %v", got)
+	}
 }

@@ -47,7 +47,7 @@ func MarkRecovered(db *store.DB, jump archive.Jump) error {
 		return err
 	}
 	return updateLocal(func() error {
-		err := db.Set(archive.JumpKey, fmt.Appendf(nil, jumpFormat, jump.From, jump.To), pebble.NoSync)
+		err := db.Set(archive.JumpKey, jump.Text(), pebble.NoSync)
 		if folder, _ := decodeLocalRecord(value); folder != "" {
 			err = errors.Join(err, db.Set(archive.RestoredKey, []byte(folder), pebble.NoSync),
 				db.Set(archive.RestoredRevisionKey, fmt.Appendf(nil, "%d", jump.From), pebble.NoSync))
@@ -56,14 +56,12 @@ func MarkRecovered(db *store.DB, jump archive.Jump) error {
 	})
 }
 
-const jumpFormat = "%d %d"
-
-// writeJump copies the jump that MarkRecovered has recorded into a new timeline, unless that is known to follow another
-// one of the recovered cluster. restored is the revision that it shares with its parent, or 0.
+// writeJump copies the jump that a recovery or a restore has recorded into a new timeline, unless that is known to
+// follow another one of the same cluster. restored is the revision that it shares with its parent, or 0.
 func (a *Archiver) writeJump(ctx context.Context, tl *archive.Timeline, parent string, restored ident.Revision) error {
 	text, _, err := a.readLocal(archive.JumpKey)
-	var jump archive.Jump
-	if _, missing := fmt.Sscanf(string(text), jumpFormat, &jump.From, &jump.To); err != nil || missing != nil {
+	jump, recorded := archive.ParseJump(text)
+	if err != nil || !recorded {
 		return err
 	}
 	if parent != "" && restored != jump.From {

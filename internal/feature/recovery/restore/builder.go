@@ -15,6 +15,7 @@ import (
 
 	"holdfast/internal/config"
 	"holdfast/internal/feature/migrate/etcdfile"
+	"holdfast/internal/feature/recovery/archive"
 	"holdfast/internal/lib/abandon"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/namedfs"
@@ -105,7 +106,11 @@ func (b *storeBuilder) deriveIdentity() (err error) {
 		return err
 	}
 	if o.state != "" { // members that are restored to different states must not form one cluster
-		sum := sha256.Sum256(fmt.Append(nil, id.Cluster, " ", o.state, " ", o.BumpRevision, o.MarkCompacted))
+		text := fmt.Append(nil, id.Cluster, " ", o.state, " ", o.BumpRevision, o.MarkCompacted)
+		if o.MinRevision > 0 {
+			text = fmt.Append(text, " ", o.MinRevision)
+		}
+		sum := sha256.Sum256(text)
 		id.Cluster = ident.ClusterID(max(1, binary.BigEndian.Uint64(sum[:])))
 	}
 	own := slices.IndexFunc(b.members, func(m member.Member) bool { return slices.Equal(m.PeerURLs, ownURLs) })
@@ -163,6 +168,9 @@ func (b *storeBuilder) build(create, complete func() error, options store.Option
 		err = errors.Join(err, b.db.Close(err == nil))
 	}()
 	if err := complete(); err != nil {
+		return err
+	}
+	if err := b.raiseToMinimum(); err != nil {
 		return err
 	}
 	users, err := auth.Open(b.db)
@@ -225,4 +233,21 @@ func (b *storeBuilder) bumpRevision() error {
 			applied.Compacted = applied.Revision
 		}
 	})
+}
+
+// raiseToMinimum follows the bump of the options. It raises the revision further if that is below MinRevision, and
+// records the whole jump, by which the archive links the new cluster's timeline with the one before.
+func (b *storeBuilder) raiseToMinimum() error {
+	if b.Bump = b.o.BumpRevision; b.o.MinRevision == 0 {
+		return nil
+	}
+	jump := archive.Jump{From: b.Revision - ident.Revision(b.Bump), To: max(b.Revision, b.o.MinRevision), ByRestore: true}
+	b.Bump = int64(jump.To - jump.From)
+	err := b.updateApplied("raise the revision", func(applied *store.Applied) {
+		applied.Revision, applied.Compacted = jump.To, jump.To
+	})
+	if err != nil {
+		return err
+	}
+	return store.WrapRead("record the jump of the revision", b.db.Set(archive.JumpKey, jump.Text(), pebble.NoSync))
 }

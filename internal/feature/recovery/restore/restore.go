@@ -51,6 +51,9 @@ type Options struct {
 	Members []config.InitialMember
 
 	etcdfile.ImportOptions
+	// MinRevision, if above 0, is the least revision of the new cluster. It needs MarkCompacted. The store then records
+	// its jump for the archive.
+	MinRevision ident.Revision
 	// SkipChecksum accepts a file without a checksum at its end, such as a copy of etcd's backend.
 	SkipChecksum bool
 	// LogDir is the value of --wal-dir of the stopped etcd. Empty means the default.
@@ -82,6 +85,7 @@ type Options struct {
 type Result struct {
 	etcdfile.Summary
 	Identity ident.Identity
+	Bump     int64    // by how much the revision was raised
 	Replayed int      // commands from etcd's log that its backend did not contain
 	Dropped  int      // entries at the end of etcd's log that may or may not be committed
 	HasPeers bool     // the source is the data directory of an etcd member whose cluster has others
