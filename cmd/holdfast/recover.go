@@ -11,10 +11,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/connect"
 	"holdfast/internal/cli/output"
 	"holdfast/internal/cli/terminal"
 	"holdfast/internal/config"
 	"holdfast/internal/daemon"
+	"holdfast/internal/feature/diagnose/remedy"
 	"holdfast/internal/feature/recovery/takeover"
 	"holdfast/internal/lib/platform"
 	"holdfast/internal/lib/shell"
@@ -33,10 +35,10 @@ func recoverCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "recover [flags of the member]",
 		Short: "Continue a cluster that has lost its majority from one stopped survivor",
-		Long: `Continue a cluster with --peers that has lost its majority for good, such as with its main site. Stop one
-survivor, voter or observer, and leave the others running. Run this command there, as the member's user and with its
-flags, variables or --config-file. It shows what would be lost, asks, and records a plan. The next start of the member
-completes the plan. If the survivor has a new address, add --new-addresses to this command and to that start.
+		Long: `Continue a cluster with --peers that has lost its majority for good. Stop one survivor, voter or
+observer, and leave the others running. Run this command there, as the member's user and with its flags, variables or
+--config-file. It shows what would be lost, asks, and records a plan. The next start of the member completes the plan.
+If the survivor has a new address, add --new-addresses to this command and to that start.
 
 Make sure that the lost members are down. Until they have contact with a recovered member, a majority of them can still
 acknowledge writes, and those are lost.`,
@@ -46,7 +48,7 @@ acknowledge writes, and those are lost.`,
 	}
 	flags := c.Flags()
 	flags.StringSliceVar(&r.choice.Voters, "voters", nil,
-		"`names` of the survivors that become voters with this one; by default those that answer")
+		"`names` of the members that vote with this one; by default all, or with observers those that answer")
 	flags.BoolVar(&r.choice.DiscardNewer, "discard-newer", false,
 		"go on although another survivor or the archive has newer data, or cannot be compared")
 	flags.BoolVar(&r.cancel, "cancel", false, "withdraw a plan that no start has begun")
@@ -78,6 +80,9 @@ func (r *recovery) run(cmd *cobra.Command) error {
 		return cmdline.BadArguments("%w", err)
 	case r.cancel && (r.choice.Voters != nil || r.choice.DiscardNewer):
 		return cmdline.BadArguments("--cancel excludes --voters and --discard-newer")
+	case !c.ListsPeers() && connect.ServiceListsPeers():
+		return cmdline.WithExitCode(cmdline.ExitFailed, errors.New("a recovery needs the user and the settings of "+
+			"this machine's service: paste the block of "+remedy.InManual(remedy.Recover.Block)))
 	}
 	platform.Umask(0o077) // as for the member's own files
 	survivor, err := daemon.OpenSurvivor(cmd.Context(), c, daemon.Options{})

@@ -100,7 +100,7 @@ func (m *Member) warnOfNewAddress() {
 
 // recordAddress returns the remedy that records the peer URLs in this member's settings.
 func (m *Member) recordAddress() string {
-	return remedy.RecordAddress.Text(remedy.Shape{}, "{member}", m.node.MemberID().String(),
+	return remedy.RecordAddress.Text(m.place.adviser().Shape(), "{member}", m.node.MemberID().String(),
 		"{new}", shell.Quote(strings.Join(m.configuredPeerURLs(), ",")), "{other}", "OTHER")
 }
 

@@ -151,7 +151,7 @@ func (m *Member) watchForOtherClusters(ctx context.Context) {
 				"reach this member, and until then writes to them are lost", zap.Strings("other-cluster", urls))
 		default:
 			m.logger.Error("there are two clusters, and clients may write to both. "+
-				remedy.DropOneCluster.Text(remedy.Shape{}), zap.Strings("other-cluster", urls))
+				remedy.DropOneCluster.Text(m.place.adviser().Shape()), zap.Strings("other-cluster", urls))
 		}
 	})
 }

@@ -341,7 +341,7 @@ func testListedMemberSaysWhyItWaits(t *testing.T) {
 	c.launch(m)
 	c.waits(m, "this member is not in the list")
 	c.setList(m)
-	c.waits(m, "--initial-cluster-state is existing")
+	c.waits(m, "--initial-cluster-state is existing", "holdfast restore SOURCE", "Start all as usual.")
 	c.end(m)
 	m.Config.InitialClusterState, m.Config.Archive = "new", filepath.Join(c.dir, "ca.crt") // a file
 	c.launch(m)

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -56,8 +57,29 @@ func TestRemedyRecoverIntegration(t *testing.T) {
 		for _, m := range c.Members {
 			c.must(m.Ready(within(c.t)))
 		}
-		roles := c.take(steps, `"(holdfast member roles .*?)"`)
-		c.types(strings.Replace(roles, "NAMES", strings.Join(namesOf(c.Members), ","), 1))
+		c.awaitHealth()
+		c.take(c.types("holdfast status"), "All 3 voting members are up")
+	}, threeListed)
+}
+
+// A recovery has left one voter and two observers, as releases up to 0.8.0 did by default.
+func TestRemedyReturnVotesIntegration(t *testing.T) {
+	inShapes(t, func(c *advisedCluster) {
+		c.loseMajority()
+		survivor := c.Members[0]
+		c.stop(survivor)
+		if r := servertest.Run(c.t, "", survivor.RecoverArgs("--yes", "--voters="+survivor.Name)...); r.Code != 0 {
+			c.t.Fatalf("recover: %+v", r)
+		}
+		c.start(c.Members...)
+		for _, m := range c.Members {
+			c.must(m.Ready(within(c.t)))
+		}
+		steps, next := c.awaitFinding("votes-lost")
+		c.take(next, "^"+regexp.QuoteMeta(c.commandIn(c.stepsOf(remedy.ReturnVotes, steps))))
+		c.types(next)
+		c.awaitHealth()
+		c.take(c.types("holdfast status"), "All 3 voting members are up")
 	}, threeListed)
 }
 
@@ -122,10 +144,10 @@ func TestRemedyRestoreArchiveIntegration(t *testing.T) {
 			c.start(c.Members...)
 			return
 		}
-		name, urls, _ := strings.Cut(c.take(steps, `without --peers its (\S+ and \S+)\.`), " and ")
+		name, urls, _ := strings.Cut(c.take(steps, `Also add its (\S+ and \S+)\.`), " and ")
 		c.types(restore + " " + name + "=" + survivor.Name + " " + urls + "=" + survivor.PeerURL())
 		c.restart(survivor)
-		c.addOthers("holdfast member add NAME --peer-urls=URL " + c.take(steps, `add each with (\S+),`))
+		c.addOthers("holdfast member add NAME --peer-urls=URL " + c.take(steps, `add each of the others with (\S+),`))
 	}, threeListed, threeByHand)
 }
 

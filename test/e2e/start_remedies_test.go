@@ -91,7 +91,7 @@ func TestRemedyDropOneClusterIntegration(t *testing.T) {
 		c.restart(m)
 		c.mustNotAdvise(m.Log(), remedy.DropOneCluster)
 		warning := c.awaitLog(m, "may write to both", func() { c.start(others...) })
-		c.take(c.stepsOf(remedy.DropOneCluster, warning), "^Stop all its members, and move .* With --peers they join")
+		c.take(c.stepsOf(remedy.DropOneCluster, warning), "^Stop all its members, and move .* runs. They join it")
 		c.moveAway(m)
 		c.start(m)
 	}, threeListed)

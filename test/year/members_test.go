@@ -133,9 +133,9 @@ func (w *walk) chooseVoters(voters []*machine) {
 
 // recoverMajority loses the main site, or else all members but one. The lost members return with their old data.
 func (w *walk) recoverMajority() {
-	survivors, voters := w.observers(), w.observers()
-	if len(survivors) == 0 {
-		survivors, voters = []*machine{w.pick(w.members)}, w.members
+	survivors, hasSites := w.observers(), len(w.observers()) > 0
+	if !hasSites {
+		survivors = []*machine{w.pick(w.members)}
 	}
 	lost, chosen := without(w.members, survivors...), w.pick(survivors)
 
@@ -171,7 +171,9 @@ func (w *walk) recoverMajority() {
 		w.shell(m, "systemctl start holdfast")
 	}
 	w.awaitMembers()
-	w.chooseVoters(voters)
+	if hasSites { // otherwise all get their votes back by themselves
+		w.chooseVoters(survivors)
+	}
 }
 
 // restoreAtSecondSite loses the main site, whose machines later join again without their data.

@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -124,6 +125,9 @@ func (w *walk) take(s step, random *rand.Rand) {
 		w.down = w.pick(w.voters())
 		w.crash(w.down)
 		w.shell(w.pick(w.members), "until holdfast endpoint health; do sleep 1; done") // it may have been the leader
+		if status := w.shell(w.down, "holdfast status || true"); !strings.Contains(status, "voting members are up") {
+			w.t.Fatalf("on the machine that is down, status does not ask the peers: %s", status)
+		}
 	}
 	if s.middle != nil {
 		w.interrupt = func() {

@@ -43,6 +43,7 @@ func doctorCommand() *cobra.Command {
 		if dataDir == "" && cmd.Flags().Changed("encryption-key") {
 			return cmdline.BadArguments("--encryption-key is for --data-dir: the members of a cluster check their own keys")
 		}
+		f.AsksPeers = dataDir == ""
 		to, err := f.Connector(cmd)
 		if err != nil {
 			return err

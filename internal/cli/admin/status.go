@@ -29,12 +29,14 @@ func statusCommand() *cobra.Command {
 		Use:   "status",
 		Short: "Show whether the cluster is healthy, and what to do if it is not",
 		Long: "Shows on one screen the health of the cluster, its members, alarms, backups and certificates, and the next step.\n" +
-			"One member is enough, even without a quorum. With passwords, that needs a user with the role root. It changes nothing.\n\n" +
+			"One member is enough, even without a quorum. With passwords, that needs a user with the role root. It changes nothing.\n" +
+			"If you name no cluster and this machine's member is down, it asks the peers in that member's settings.\n\n" +
 			"Exits with 0 if the cluster is healthy, 1 if there are warnings, 2 if it is degraded or unavailable, and 3 if no member\n" +
 			"has reported its state. The role root also sees the latest incidents of 24 hours,\n" +
 			"which do not affect the exit code.",
 	}
 	f := connect.NewProgram(c)
+	f.AsksPeers = true
 	c.Args = cmdline.Args(cobra.NoArgs, "status takes no arguments: specify the cluster with --endpoints")
 	c.RunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
 		to, err := f.Connector(cmd)

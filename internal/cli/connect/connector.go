@@ -74,6 +74,13 @@ func (f *Program) Connector(cmd *cobra.Command) (*Connector, error) {
 	if err != nil {
 		return nil, cmdline.WithExitCode(cmdline.ExitFailed, err)
 	}
+	var peers []string
+	if f.AsksPeers && g.usesDefaultEndpoint(cmd) {
+		peers = g.peersInstead(endpoints[0], stderr)
+	}
+	if peers != nil {
+		endpoints = peers
+	}
 	if c.Diagnoses && g.credentials == "" {
 		g.useServiceSecret(endpoints)
 	}
@@ -101,7 +108,10 @@ func (f *Program) Connector(cmd *cobra.Command) (*Connector, error) {
 		c.Spec.Secure.ServerName = g.DiscoverySRV
 	}
 	c.Flags, c.SecretFile = g.ConnectionFlags(cmd), g.secretFile
-	c.DefaultEndpoint = g.usesDefaultEndpoint(cmd)
+	c.DefaultEndpoint = g.usesDefaultEndpoint(cmd) && peers == nil
+	if peers != nil { // the commands in advice do not find the peers by themselves
+		c.Flags = append(c.Flags, "--endpoints="+strings.Join(peers, ","))
+	}
 	if terminal.ScreenOf(cmd, stderr).Terminal {
 		c.denials = &denials{}
 		if c.DefaultEndpoint {

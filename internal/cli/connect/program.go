@@ -8,9 +8,14 @@ import (
 
 // Program has the state that all client commands of one process share.
 type Program struct {
-	Version   Version
-	Globals   *Globals
-	Archives  []OpenArchive                 // one, or none if the program reads no archives
+	Version  Version
+	Globals  *Globals
+	Archives []OpenArchive // one, or none if the program reads no archives
+
+	// AsksPeers lets a command that names no cluster reach the peers of this machine's member while that is down.
+	// It is only for commands that neither write nor save: those must not act on a cluster that nobody has named.
+	AsksPeers bool
+
 	connected map[*cobra.Command]*Connector // so that a command that needs one twice asks for a password once
 }
 

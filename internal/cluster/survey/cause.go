@@ -16,6 +16,7 @@ var (
 	ErrReplaced       = errors.New("a recovery has replaced this history")
 	ErrNoMajority     = errors.New("no majority of the cluster answers")
 	ErrOnlyOldData    = errors.New("the only data is that of a removed member")
+	ErrAllEmpty       = errors.New("all members of an existing cluster are empty")
 	ErrRecorded       = errors.New("a file keeps the refusal")
 )
 

@@ -51,7 +51,8 @@ func enter(d Directory, s Settings, answers, withData []Answer) Verdict {
 		return say(Wait, noCluster+"%s has the data of an earlier member, and can be its --data-dir",
 			d.SetAside[0]).because(ErrOnlyOldData)
 	case pledged != planned && s.Existing:
-		return say(Wait, noCluster+"--initial-cluster-state is existing")
+		return say(Wait, noCluster+"--initial-cluster-state is existing. If they had data, "+
+			"check --data-dir, and that their volumes are mounted").because(ErrAllEmpty)
 	case pledged != planned:
 		return Verdict{Action: Pledge}
 	case len(unpledged) > 0:

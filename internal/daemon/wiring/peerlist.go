@@ -70,7 +70,7 @@ func CheckNoArchive(ctx context.Context, c *config.Config, fs vfs.FS) error {
 			source = append(source, "--encryption-key="+strings.Join(c.EncryptionKey, ","))
 		}
 		return fmt.Errorf("--archive holds the data of an earlier cluster. To begin without data, point --archive at "+
-			"an empty location. %s", remedy.Restore.Text(remedy.Shape{},
+			"an empty location. %s", remedy.Restore.Text(Adviser{Config: c}.Shape(),
 			"SOURCE", shell.Command(source...), "DIRECTORY", shell.Quote(c.DataDir)))
 	}
 	return nil

@@ -24,6 +24,7 @@ var waysOut = []struct {
 }{
 	{survey.ErrNoMajority, []*remedy.Remedy{remedy.Recover}},
 	{survey.ErrOnlyOldData, []*remedy.Remedy{remedy.ForceNewCluster, remedy.StartEmpty}},
+	{survey.ErrAllEmpty, []*remedy.Remedy{remedy.Restore}},
 	{survey.ErrNotAMember, []*remedy.Remedy{remedy.AddMember}},
 	{survey.ErrReplaced, []*remedy.Remedy{remedy.UndoRecovery}},
 	{survey.ErrTwoClusters, []*remedy.Remedy{remedy.DropOneCluster}},
@@ -70,7 +71,7 @@ func (a Adviser) Advise(err error) error {
 
 // Attach returns err with those of the remedies that the settings do not rule out.
 func (a Adviser) Attach(err error, remedies ...*remedy.Remedy) error {
-	shape := a.shape()
+	shape := a.Shape()
 	var advice string
 	if slices.Contains(remedies, remedy.Rejoin) && shape.Alone != remedy.Yes {
 		advice = " " + remedy.AskOthers
@@ -88,7 +89,8 @@ func (a Adviser) Attach(err error, remedies ...*remedy.Remedy) error {
 	return fmt.Errorf("%w%s", err, advice)
 }
 
-func (a Adviser) shape() remedy.Shape {
+// Shape returns what the settings tell of the cluster.
+func (a Adviser) Shape() remedy.Shape {
 	shape := remedy.Shape{PeerList: remedy.Known(a.Config.ListsPeers())}
 	if a.List != nil {
 		if list, err := a.List(); err == nil && len(list.URLs) == 1 {

@@ -92,7 +92,7 @@ func (s *Stopped) Examine(ctx context.Context, network survey.Network) (f takeov
 		return f, err
 	}
 	f.Settings = SettingsOf(m.config, nil, m.o.ListedURL)
-	f.Settings.Listed = true
+	f.Settings.Listed, f.Settings.Marked = true, list.Marked
 	f.Settings.Peers = slices.DeleteFunc(slices.Clone(list.URLs), func(url string) bool { return url == m.o.ListedURL })
 	f.Answers = survey.Ask(ctx, network, f.Directory, f.Settings)
 	if f.Archive = m.config.Archive; f.Archive != "" {

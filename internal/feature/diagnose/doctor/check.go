@@ -40,6 +40,7 @@ func checkAll(f *facts) *findingList {
 	f.checkPeerLists(r, members)
 	f.checkCopies(r)
 	f.checkSoleVoter(r, members)
+	f.checkLostVotes(r, members)
 	f.checkRoomToStart(r)
 	for _, m := range members {
 		f.checkOwnState(r, m)

@@ -363,6 +363,10 @@ var siteConditions = []condition{
 	{"one-voter", Warning, "Only {name} votes, so its loss stops the cluster. {others} only observe, until " +
 		`"holdfast member roles" gives them votes.`,
 		"{remedy:give-votes}", nil},
+	{"votes-lost", Error, "Since a recovery the cluster survives no loss of a voter, because it has observers that " +
+		"no list marks: {observers}.",
+		"If they are meant to observe, mark them with :observer in every list. Otherwise start those that are down.\n" +
+			"{remedy:return-votes}", nil},
 	{"newcomer-disk-full", Warning, "The disk of the joining member at {urls} is too full for the data ({cause}).",
 		"Free up space there or enlarge the disk. The member then joins by itself. If its data directory has the " +
 			"folder removed/, move that to another disk. Do not delete it while only one member has the data.",

@@ -61,8 +61,9 @@ var sections = []struct {
 	{"operations/sites.md#observers", []string{
 		"observer-silent", "observer-cut-off", "observer-stalled", "observer-behind", "observer-link-cut",
 		"observer-disk-space"}},
-	{"operations/sites.md#lose-the-main-site", []string{
-		"old-site-runs", "two-recoveries", "recovery-planned", "directory-replaced", "one-copy", "one-voter"}},
+	{"operations/troubleshooting.md#the-majority-is-lost-for-good", []string{
+		"two-recoveries", "recovery-planned", "directory-replaced", "one-copy", "votes-lost"}},
+	{"operations/sites.md#lose-the-main-site", []string{"old-site-runs", "one-voter"}},
 	{"operations/install.md#three-machines", []string{
 		"advertised-localhost", "peer-localhost", "advertised-unreachable", "secret-readable"}},
 	{"operations/install.md#production-checklist", []string{"clocks-apart", "no-compaction"}},

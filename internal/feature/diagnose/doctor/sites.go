@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -70,6 +71,9 @@ func (f *facts) checkObservers(r *findingList, members []*member) {
 // corrects the lists with a rolling restart, and waits for a healthy cluster at each step. A learner is on its way to a
 // role, and is left out.
 func (f *facts) describeMarks(members []*member) string {
+	if f.hasLostVotes(members) {
+		return "" // marks would make that state permanent
+	}
 	holders := groupBy(members, func(m *member) string {
 		marks, list := m.details.GetMarkedPeers(), m.details.GetPeers()
 		marked := filter(f.members, func(o *member) bool { return !o.learner && o.isIn(marks) })
@@ -132,6 +136,30 @@ func (f *facts) checkSoleVoter(r *findingList, members []*member) {
 		r.add("one-voter", voter, "others", namesOf(others),
 			"voters", strings.Join([]string{voter.name, others[0].name, others[1].name}, ","))
 	}
+}
+
+// hasLostVotes reports whether a recovery has left a cluster without sites too few voters to survive a loss. Releases
+// up to 0.8.0 did that by default. An operator who wants those roles marks the observers.
+func (f *facts) hasLostVotes(members []*member) bool {
+	hasMarks := func(m *member) bool { return len(m.details.GetMarkedPeers()) > 0 }
+	if !f.overview.GetPeerList() || f.reporter().recoveries() == 0 || slices.ContainsFunc(members, hasMarks) {
+		return false
+	}
+	return f.hasObservers() && len(withoutObservers(f.members)) < 3
+}
+
+// checkLostVotes reports hasLostVotes. It names the command, and leaves the decision to the operator.
+func (f *facts) checkLostVotes(r *findingList, members []*member) {
+	if !f.hasLostVotes(members) || !f.hasQuorum() || len(f.members) < 3 { // two voters survive no loss either
+		return
+	}
+	var all []string
+	for _, m := range f.members {
+		all = append(all, cmp.Or(m.handle, m.hexID()))
+	}
+	slices.Sort(all)
+	observers := filter(f.members, func(m *member) bool { return m.observer })
+	r.add("votes-lost", nil, "observers", namesOf(observers), "voters", strings.Join(all, ","))
 }
 
 // canRecover reports whether "holdfast recover" works on a survivor, which may be nil. The releases that lack the

@@ -216,6 +216,30 @@ func TestSoleVoter(t *testing.T) {
 	provoked.Store("one-voter", true)
 }
 
+// A recovery that has left one voter and unmarked observers is a fault. A mark shows that the operator wants them.
+func TestLostVotes(t *testing.T) {
+	t.Parallel()
+	for _, x := range []struct {
+		voters, marks int
+		recoveries    uint32
+		want          bool
+	}{{1, 0, 1, true}, {2, 0, 1, true}, {3, 0, 1, false}, {1, 1, 1, false}, {1, 0, 0, false}} {
+		s := newSites()
+		for i, r := range s.Members {
+			r.Member.IsLearner, r.Member.IsObserver = i >= x.voters, i >= x.voters
+			s.status(i, func(status *pb.StatusResponse) { status.IsLearner = i >= x.voters })
+			r.Details.MarkedPeers, r.Details.Recoveries = r.Details.Peers[len(r.Details.Peers)-x.marks:], x.recoveries
+		}
+		got := Summarize(s.OverviewResponse, nil)
+		found := got.Verdict.Finding == "votes-lost" && got.Verdict.Health == Degraded
+		advised := strings.HasPrefix(got.Verdict.Next, "holdfast member roles --voters=m1,m2,m3")
+		if found != x.want || advised != x.want || found && strings.Contains(fmt.Sprint(got.Facts), "Old marks") {
+			t.Errorf("%+v: %+v, %v", x, got.Verdict, got.Facts)
+		}
+	}
+	provoked.Store("votes-lost", true)
+}
+
 func TestNewcomerWithoutRoom(t *testing.T) {
 	t.Parallel()
 	s := newSites()
@@ -277,7 +301,7 @@ func TestRecoveredMemberLeftOutOfRestore(t *testing.T) {
 				t.Fatalf("%+v: the verdict does not name two clusters: %+v", x, v)
 			}
 			first, second := fmt.Sprint(v.Steps[0]), fmt.Sprint(v.Steps[1])
-			if !strings.Contains(first, "With --peers, start them empty") || !strings.Contains(second, "the old site") {
+			if !strings.Contains(first, "away. Start them empty.") || !strings.Contains(second, "the old site") {
 				t.Errorf("%+v: the steps must ask about the restore, and then about the recovery: %+v", x, v.Steps)
 			}
 		}

@@ -11,9 +11,8 @@ var (
 		goal:  "continue from the survivor with the latest log",
 		cost:  "Writes that it lacks are lost.",
 		steps: "Make sure that the lost members stay down, and stop only that survivor. As its user and with its " +
-			`settings, run "holdfast recover" there, and start it. The others rejoin, as observers if they were ` +
-			`down. To give them votes, run "holdfast member roles --voters=NAMES".`,
-		Block: "operations/sites.md#lose-the-main-site",
+			`settings, run "holdfast recover" there, and start it. The others rejoin by themselves.`,
+		Block: "operations/troubleshooting.md#the-majority-is-lost-for-good",
 	}
 	ForceNewCluster = &Remedy{
 		Name:  "force-new-cluster",
@@ -37,7 +36,7 @@ var (
 			{"the cluster has no quorum", func(s Shape) Fact { return s.Quorum.not() }}},
 		goal: "let the members find each other at their new addresses",
 		cost: "With that flag, an old copy of a disk can take a member's place.",
-		steps: "Put all new addresses into --peers or --initial-cluster, and restart every member with " +
+		steps: "Put all new addresses into every member's list of members, and restart every member with " +
 			"--new-addresses. Leave the flag out once they have recorded their addresses.",
 		Block: "operations/cluster.md#machines-get-new-addresses",
 	}
@@ -51,15 +50,18 @@ var (
 		goal:  "give that side up",
 		cost:  "Writes that only it has are lost.",
 		steps: "Stop all its members, and move their data directories away. Start them again while the other side " +
-			"runs. With --peers they join it, and otherwise their logs say how to add them.",
+			"runs.",
+		listed:   "they join it.",
+		unlisted: "their logs say how to add them.",
 	}
 	FinishRestore = &Remedy{
-		Name:  "finish-restore",
-		needs: []need{{clause: "the cluster is meant to go back to the restored data"}},
-		goal:  "restore the members that were left out",
-		cost:  "Writes that only they have are lost.",
-		steps: "Stop them, and move their data directories away. Restore them from the same snapshot or backup as " +
-			"the others, and start them. With --peers, start them empty instead.",
+		Name:     "finish-restore",
+		needs:    []need{{clause: "the cluster is meant to go back to the restored data"}},
+		goal:     "restore the members that were left out",
+		cost:     "Writes that only they have are lost.",
+		steps:    "Stop them, and move their data directories away.",
+		listed:   "start them empty.",
+		unlisted: "restore them from the same snapshot or backup as the others, and start them.",
 	}
 	// Overrule follows a sentence that names the file.
 	Overrule = &Remedy{

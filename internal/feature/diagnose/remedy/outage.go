@@ -1,7 +1,11 @@
 package remedy
 
-// othersJoin ends the steps that leave a cluster of one. A learner that cannot start does not cost it its quorum.
-const othersJoin = "With --peers, the others join it empty. Otherwise add each with --learner, and promote it."
+// othersJoin and addOthers end the steps that leave a cluster of one, with and without --peers. A learner that cannot
+// start does not cost it its quorum.
+const (
+	othersJoin = "the others join it empty."
+	addOthers  = "add each of the others with --learner, and promote it."
+)
 
 // The remedies that only the doctor offers, because their causes show only in the reports of several members.
 var (
@@ -13,8 +17,10 @@ var (
 		cost:  "Writes that it lacks are lost.",
 		steps: "Make sure that the lost members never start with their old data. Stop all survivors, and move their " +
 			`data directories away. Run "holdfast restore ARCHIVE --data-dir=DIRECTORY" for one member. ` +
-			restoreFlags + " Start it. " + othersJoin,
-		Block: "operations/backup.md#restore-to-a-time",
+			restoreFlags,
+		listed:   "start it, and " + othersJoin,
+		unlisted: restoreAddress + " Start it. Then " + addOthers,
+		Block:    "operations/backup.md#restore-to-a-time",
 	}
 	KeepDiverged = &Remedy{
 		Name:  "keep-diverged",
@@ -22,7 +28,9 @@ var (
 		goal:  "make a new cluster of that member",
 		cost:  "Writes that only the others have are lost.",
 		steps: "Back up the others, stop all members, and move the data directories of the others away. Start the " +
-			"diverged one once with --force-new-cluster. " + othersJoin,
+			"diverged one once with --force-new-cluster.",
+		listed:   othersJoin,
+		unlisted: addOthers,
 	}
 	StopOldSite = &Remedy{
 		Name:  "stop-old-site",

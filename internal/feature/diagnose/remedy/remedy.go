@@ -63,6 +63,9 @@ type Remedy struct {
 	goal  string // an imperative in lower case, without the full stop
 	cost  string
 	steps string
+	// listed and unlisted are the last steps with and without --peers. They begin in lower case, and may be empty.
+	listed, unlisted string
+
 	Block string // the section of the manual that has the steps as a block to paste, if there is one
 }
 
@@ -80,15 +83,33 @@ func (r *Remedy) For(s Shape) (text string, holds Fact) {
 			return "", No
 		}
 	}
-	text = r.Summary() + " " + r.steps
+	text = r.Summary() + " " + r.steps + r.lastSteps(s.PeerList)
 	if r.Block != "" {
 		text += " See " + InManual(r.Block) + "."
 	}
 	if unknown == nil {
-		return strings.ToUpper(text[:1]) + text[1:], Yes
+		return capitalize(text), Yes
 	}
 	return "Only if " + english.OxfordWordSeries(unknown, "and") + ", " + text, Unknown
 }
+
+// lastSteps returns the steps that depend on --peers, after a space. Only a caller that cannot know gets both kinds.
+func (r *Remedy) lastSteps(peerList Fact) (text string) {
+	add := func(applies Fact, condition, steps string) {
+		switch {
+		case steps == "" || applies == No:
+		case applies == Yes:
+			text += " " + capitalize(steps)
+		default:
+			text += " " + condition + ", " + steps
+		}
+	}
+	add(peerList, "With --peers", r.listed)
+	add(peerList.not(), "Without --peers", r.unlisted)
+	return text
+}
+
+func capitalize(text string) string { return strings.ToUpper(text[:1]) + text[1:] }
 
 // Text is For without the verdict. pairs has names in braces, each followed by its replacement.
 func (r *Remedy) Text(s Shape, pairs ...string) string {

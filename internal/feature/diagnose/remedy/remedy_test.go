@@ -37,3 +37,20 @@ func TestCostComesFirst(t *testing.T) {
 		}
 	}
 }
+
+// A caller that knows whether the members run with --peers gets only the steps for that case.
+func TestOneVariant(t *testing.T) {
+	for _, r := range All {
+		for _, fact := range []Fact{Yes, No} {
+			text := strings.ToLower(r.Text(Shape{PeerList: fact}))
+			if strings.Contains(text, "with --peers") || strings.Contains(text, "without --peers") {
+				t.Errorf("%s for %d: %s", r.Name, fact, text)
+			}
+		}
+	}
+	listed, unlisted, both := Restore.Text(Shape{PeerList: Yes}), Restore.Text(Shape{PeerList: No}), Restore.Text(Shape{})
+	if strings.Contains(listed, "--name") || !strings.Contains(unlisted, "Also add its --name") ||
+		!strings.Contains(both, "With --peers, start all as usual. Without --peers, also add its --name") {
+		t.Errorf("the variants are:\n%s\n%s\n%s", listed, unlisted, both)
+	}
+}

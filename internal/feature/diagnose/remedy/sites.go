@@ -9,3 +9,12 @@ var GiveVotes = &Remedy{
 	steps: `Run "holdfast member roles --voters={voters}". Then move the marks :observer in the members' lists.`,
 	Block: "operations/sites.md#switch-sites",
 }
+
+// ReturnVotes is for a cluster without sites, whose members have returned from a recovery as observers.
+var ReturnVotes = &Remedy{
+	Name:  "return-votes",
+	needs: []need{{"the cluster has a quorum", func(s Shape) Fact { return s.Quorum }}},
+	goal:  "give them their votes back",
+	cost:  "Each write then needs a majority of the voters.",
+	steps: `Run "holdfast member roles --voters={voters}".`,
+}

@@ -5,7 +5,7 @@ var All = []*Remedy{StartServer, Undelete, DiscardHistory, LimitHistory, Disarm,
 	AdmitPasswords, SwitchSecret, StartWithNewSecret, ResetPassword, AddTenantAgain, LiftLimit,
 	Restore, RecordAddress, TakeDirectory, FinishUpgrade,
 	Recover, ForceNewCluster, UndoRecovery, Renumber, DropOneCluster, FinishRestore, Overrule, StartEmpty, AddMember,
-	RestoreArchive, KeepDiverged, StopOldSite, TakeOver, GiveVotes, RestoreSnapshot}
+	RestoreArchive, KeepDiverged, StopOldSite, TakeOver, GiveVotes, ReturnVotes, RestoreSnapshot}
 
 var (
 	dataIsLost = need{clause: "the member's data is lost or damaged"}
@@ -51,9 +51,12 @@ var (
 const AskOthers = `If the cluster has other members, "holdfast status --endpoints=OTHER" says whether they have a quorum, ` +
 	"and what to do if not."
 
-// restoreFlags follows a restore. Only a member with --peers corrects the default peer URL by itself.
-const restoreFlags = "Add its --encryption-key and --wal-dir if it has them, and without --peers its --name and " +
-	"--initial-advertise-peer-urls."
+// restoreFlags follows a restore. Only a member with --peers corrects the default peer URL by itself, so any other
+// needs restoreAddress too.
+const (
+	restoreFlags   = "Add its --encryption-key and --wal-dir if it has them."
+	restoreAddress = "also add its --name and --initial-advertise-peer-urls."
+)
 
 // The remedies for a member that has lost its data or its address.
 var (
@@ -94,17 +97,18 @@ var (
 		goal:  "restore the archive or the last backup",
 		cost:  "Later writes are lost.",
 		steps: `Stop all members, and move their data directories away. Run "holdfast restore SOURCE --data-dir=DIRECTORY" ` +
-			"at one member. " + restoreFlags + " Start all as usual. Several members without --peers must each be " +
-			"restored.",
-		Block: "operations/backup.md#restore-to-a-time",
+			"at one member. " + restoreFlags,
+		listed:   "start all as usual.",
+		unlisted: restoreAddress + " Restore each other member too, and start all as usual.",
+		Block:    "operations/backup.md#restore-to-a-time",
 	}
 	RecordAddress = &Remedy{
-		Name:  "record-address",
-		needs: []need{{"the cluster has a quorum", func(s Shape) Fact { return s.Quorum }}},
-		goal:  "record the new address",
-		cost:  "The others then no longer use the old one.",
-		steps: `Run "holdfast member update {member} --peer-urls={new} --endpoints={other}". ` +
-			"With --peers, also put it into the list of every member.",
+		Name:   "record-address",
+		needs:  []need{{"the cluster has a quorum", func(s Shape) Fact { return s.Quorum }}},
+		goal:   "record the new address",
+		cost:   "The others then no longer use the old one.",
+		steps:  `Run "holdfast member update {member} --peer-urls={new} --endpoints={other}".`,
+		listed: "also put it into the list of every member.",
 	}
 )
 

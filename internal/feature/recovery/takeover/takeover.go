@@ -53,7 +53,8 @@ type Facts struct {
 
 // Choice is what the operator has decided.
 type Choice struct {
-	// Voters names the other members that survive. If it is nil, those that answer do.
+	// Voters names the other members that vote afterwards. If it is nil, all listed ones do, or in a cluster with sites
+	// those that answer.
 	Voters []string
 	// DiscardNewer accepts the loss of what only other copies have now.
 	DiscardNewer bool
@@ -128,7 +129,7 @@ func Decide(f Facts, c Choice) (p Proposal, err error) {
 			return p, fmt.Errorf("--voters has %s, which could not rejoin, because it is not listed", nameOf(m))
 		case !listed:
 			p.Unlisted = append(p.Unlisted, nameOf(m))
-		case chosen, c.Voters == nil && answers(m):
+		case chosen, c.Voters == nil && (answers(m) || !f.hasSites()):
 			p.Voters, p.Plan.Voters = append(p.Voters, nameOf(m)), append(p.Plan.Voters, m.PeerURLs...)
 		default:
 			p.Observers = append(p.Observers, nameOf(m))
@@ -159,6 +160,13 @@ func Decide(f Facts, c Choice) (p Proposal, err error) {
 			ErrNewer, strings.Join(p.Newer, "\n  "))
 	}
 	return p, nil
+}
+
+// hasSites reports whether the cluster has observers, or is meant to. Only then may the lost members be a distant site,
+// which must not get its votes back by itself. A member counts for the quorum only once it has returned and caught up.
+func (f *Facts) hasSites() bool {
+	observes := func(m member.Member) bool { return m.Observer }
+	return len(f.Settings.Marked) > 0 || slices.ContainsFunc(f.Directory.Members, observes)
 }
 
 // refusal returns why no choice allows a recovery from this member, or nil.

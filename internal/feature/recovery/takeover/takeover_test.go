@@ -25,7 +25,8 @@ func survivor() Facts {
 	peer := survey.Status{Identity: survey.Identity{Cluster: 7, Member: 3}, LastIndex: 50, LastTerm: 4}
 	for i, name := range []string{"east", "west1", "west2"} {
 		f.Directory.Members = append(f.Directory.Members,
-			member.Member{ID: ident.MemberID(i + 1), Name: name, PeerURLs: []string{name}, Learner: i > 0})
+			member.Member{ID: ident.MemberID(i + 1), Name: name, PeerURLs: []string{name}, Learner: i > 0,
+				Observer: i > 0})
 		peer.Members = append(peer.Members, survey.Member{ID: survey.ID(i + 1), Name: name, IsLearner: i > 0})
 	}
 	f.Answers = []survey.Answer{{From: "east", Err: errors.New("timeout")}, {From: "west2", Status: peer}}
@@ -79,6 +80,28 @@ func TestDecide(t *testing.T) {
 		}
 		if p, err := Decide(f, Choice{DiscardNewer: true}); p.Plan.To != c.to || (err == nil) != (c.to != 0) {
 			t.Errorf("%s: with the override the plan is %+v, %v", name, p.Plan, err)
+		}
+	}
+}
+
+// Members that do not answer keep their votes, unless the cluster has sites or the operator chooses.
+func TestDefaultVoters(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func(*Facts, *Choice)
+		want   string
+	}{
+		"no sites":    {func(*Facts, *Choice) {}, "west1 east west2"},
+		"a mark":      {func(f *Facts, _ *Choice) { f.Settings.Marked = []string{"west2"} }, "west1 west2"},
+		"an observer": {func(f *Facts, _ *Choice) { f.Directory.Members[2].Observer = true }, "west1 west2"},
+		"unlisted":    {func(f *Facts, _ *Choice) { f.Settings.Peers = []string{"west2"} }, "west1 west2"},
+		"a choice":    {func(_ *Facts, c *Choice) { c.Voters = []string{"west1"} }, "west1"},
+	} {
+		f, choice := survivor(), Choice{}
+		f.Directory.Members[1].Observer, f.Directory.Members[2].Observer = false, false
+		c.change(&f, &choice)
+		p, err := Decide(f, choice)
+		if got := strings.Join(p.Voters, " "); err != nil || got != c.want || len(p.Plan.Voters) != len(p.Voters) {
+			t.Errorf("%s: the voters are %s, not %s: %v", name, got, c.want, err)
 		}
 	}
 }
