@@ -11,6 +11,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -274,7 +275,8 @@ func TestBackupRefusals(t *testing.T) {
 }
 
 // TestRestoredIdentityIntegration checks that a restored cluster has a new id, so that members of the old one
-// do not accept it. Restoring the same backup again must lead to the same id.
+// do not accept it. Restores of one backup have the same id only if they begin at the same revision, which by default
+// they do not.
 func TestRestoredIdentityIntegration(t *testing.T) {
 	t.Parallel()
 	b := &backedUp{t: t, server: servertest.Start(t), dir: filepath.Join(t.TempDir(), "backups")}
@@ -282,15 +284,15 @@ func TestRestoredIdentityIntegration(t *testing.T) {
 	made := regexp.MustCompile(`of cluster ([0-9a-f]+)`)
 	old := made.FindStringSubmatch(b.server.Output())
 	var restored []string
-	for _, name := range []string{"one", "two"} {
-		r := servertest.Run(t, "", "restore", b.dir, "--data-dir", filepath.Join(t.TempDir(), name))
+	for _, flags := range [][]string{{"--bump-revision=1000"}, {"--bump-revision=1000"}, nil, nil} {
+		r := servertest.Run(t, "", append([]string{"restore", b.dir, "--data-dir", t.TempDir()}, flags...)...)
 		id := made.FindStringSubmatch(r.Stderr)
 		if r.Code != 0 || len(id) != 2 {
 			t.Fatalf("exit %d: %s", r.Code, r.Stderr)
 		}
 		restored = append(restored, id[1])
 	}
-	if len(old) != 2 || restored[0] == old[1] || restored[0] != restored[1] {
+	if len(old) != 2 || slices.Contains(restored, old[1]) || restored[0] != restored[1] || restored[2] == restored[3] {
 		t.Errorf("the cluster was %v, and those restored of it are %v", old, restored)
 	}
 }
