@@ -51,8 +51,7 @@ func enter(d Directory, s Settings, answers, withData []Answer) Verdict {
 		return say(Wait, noCluster+"%s has the data of an earlier member, and can be its --data-dir",
 			d.SetAside[0]).because(ErrOnlyOldData)
 	case pledged != planned && s.Existing:
-		return say(Wait, noCluster+"--initial-cluster-state is existing. If they had data, "+
-			"check --data-dir, and that their volumes are mounted").because(ErrAllEmpty)
+		return say(Wait, noCluster+whyNotNew).because(ErrAllEmpty)
 	case pledged != planned:
 		return Verdict{Action: Pledge}
 	case len(unpledged) > 0:
@@ -116,11 +115,18 @@ func findLeader(s Settings, withData, silent []Answer) Verdict {
 	return Verdict{Why: why, Cause: cause}
 }
 
+// whyNotNew ends the sentence of members that are all empty, although their settings say that the cluster exists.
+const whyNotNew = "--initial-cluster-state is existing. If they never had data, set it to new. Otherwise check " +
+	"--data-dir, and that their volumes are mounted"
+
 // join is the rule for an empty member with --initial-cluster-state=existing, whose id an operator has added.
 func join(answers, withData []Answer) Verdict {
 	switch {
 	case len(answers) == 0:
 		return say(Refuse, "--initial-cluster-state is existing, but --initial-cluster lists this member alone: list the members of the cluster to join, including this one")
+	case !slices.ContainsFunc(answers, func(a Answer) bool { return a.Err != nil || a.Cluster != 0 || a.Etcd }):
+		return say(Wait, "all members of --initial-cluster are empty, but no new cluster is created: "+
+			whyNotNew).because(ErrAllEmpty)
 	case !slices.ContainsFunc(withData, func(a Answer) bool { return a.Members != nil }):
 		return say(Wait, "--initial-cluster-state is existing, but no other member of --initial-cluster answers: %s; list running members, "+
 			"or use --initial-cluster-state=new to create a cluster", describe(answers))
