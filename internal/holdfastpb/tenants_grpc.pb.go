@@ -38,8 +38,8 @@ type TenantsClient interface {
 	// it only restores the access to the prefix, so a call may be repeated.
 	//
 	// FAILED_PRECONDITION: authentication is off, the upgrade is not finished, a migration is under way, the prefix
-	// overlaps that of another tenant, or the user or role cannot be adopted. ALREADY_EXISTS: the tenant has another
-	// prefix. INVALID_ARGUMENT: a bad name, prefix or limit.
+	// overlaps that of another tenant, a removed tenant had the name or an overlapping prefix, or the user or role cannot
+	// be adopted. ALREADY_EXISTS: the tenant has another prefix. INVALID_ARGUMENT: a bad name, prefix or limit.
 	Add(ctx context.Context, in *TenantAddRequest, opts ...grpc.CallOption) (*TenantAddResponse, error)
 	// Set changes limits. It answers NOT_FOUND if there is no such tenant.
 	Set(ctx context.Context, in *TenantSetRequest, opts ...grpc.CallOption) (*TenantSetResponse, error)
@@ -47,7 +47,8 @@ type TenantsClient interface {
 	// its own tenant, if it is one.
 	List(ctx context.Context, in *TenantListRequest, opts ...grpc.CallOption) (*TenantListResponse, error)
 	// Remove deletes a tenant with its user, and ends its logins, watches and leases. It also deletes the role, unless
-	// another user has it. It answers NOT_FOUND if there is no such tenant.
+	// another user has it. It first adds the role removed-tenant:NAME:PREFIX, which keeps Add from using either again.
+	// It answers NOT_FOUND if there is no such tenant.
 	Remove(ctx context.Context, in *TenantRemoveRequest, opts ...grpc.CallOption) (*TenantRemoveResponse, error)
 }
 
@@ -110,8 +111,8 @@ type TenantsServer interface {
 	// it only restores the access to the prefix, so a call may be repeated.
 	//
 	// FAILED_PRECONDITION: authentication is off, the upgrade is not finished, a migration is under way, the prefix
-	// overlaps that of another tenant, or the user or role cannot be adopted. ALREADY_EXISTS: the tenant has another
-	// prefix. INVALID_ARGUMENT: a bad name, prefix or limit.
+	// overlaps that of another tenant, a removed tenant had the name or an overlapping prefix, or the user or role cannot
+	// be adopted. ALREADY_EXISTS: the tenant has another prefix. INVALID_ARGUMENT: a bad name, prefix or limit.
 	Add(context.Context, *TenantAddRequest) (*TenantAddResponse, error)
 	// Set changes limits. It answers NOT_FOUND if there is no such tenant.
 	Set(context.Context, *TenantSetRequest) (*TenantSetResponse, error)
@@ -119,7 +120,8 @@ type TenantsServer interface {
 	// its own tenant, if it is one.
 	List(context.Context, *TenantListRequest) (*TenantListResponse, error)
 	// Remove deletes a tenant with its user, and ends its logins, watches and leases. It also deletes the role, unless
-	// another user has it. It answers NOT_FOUND if there is no such tenant.
+	// another user has it. It first adds the role removed-tenant:NAME:PREFIX, which keeps Add from using either again.
+	// It answers NOT_FOUND if there is no such tenant.
 	Remove(context.Context, *TenantRemoveRequest) (*TenantRemoveResponse, error)
 	mustEmbedUnimplementedTenantsServer()
 }

@@ -65,6 +65,7 @@ func (w *walk) changeTenants() {
 			continue
 		}
 		w.paste(w.pick(w.members), "remove-tenant", variables{"NAME": name, "LOGINS": logins})
+		w.paste(w.pick(w.members), "reuse-tenant", variables{"NAME": name, "PREFIX": "/" + name + "/"})
 		delete(w.state.passwords, name)
 	}
 	w.replacePassword(shop)

@@ -73,7 +73,7 @@ var procedures = []*procedure{
 	{"change-secret", []string{"change-secret"}, always, (*walk).changeSecret, rolling},
 	{"revoke", []string{"revoke"}, always, (*walk).revoke, survivesDown},
 	{"users", []string{"add-user", "remove-user"}, always, (*walk).changeUsers, survivesDown | interrupts},
-	{"tenants", []string{"add-tenant", "replace-password", "remove-tenant"}, always, (*walk).changeTenants,
+	{"tenants", []string{"add-tenant", "replace-password", "remove-tenant", "reuse-tenant"}, always, (*walk).changeTenants,
 		survivesDown | interrupts},
 }
 

@@ -107,8 +107,11 @@ func (a *authServer) UserAdd(ctx context.Context, r *pb.AuthUserAddRequest) (*pb
 	return &pb.AuthUserAddResponse{Header: h}, err
 }
 
-// UserDelete deletes a user and ends the user's tokens.
+// UserDelete deletes a user and ends the user's tokens. A tenant leaves a tombstone.
 func (a *authServer) UserDelete(ctx context.Context, r *pb.AuthUserDeleteRequest) (*pb.AuthUserDeleteResponse, error) {
+	if _, err := a.s.addTombstone(ctx, r.Name); err != nil {
+		return nil, err
+	}
 	h, err := a.change(ctx, command.AuthChange{Op: command.UserDelete, User: r.Name})
 	return &pb.AuthUserDeleteResponse{Header: h}, err
 }

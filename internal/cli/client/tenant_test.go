@@ -221,6 +221,8 @@ func TestTenantAddLosesNoPassword(t *testing.T) {
 					holdfast("", append([]string{"get", "/" + name + "/k"}, login...)...).is(t, 0)
 				}
 				m.root("tenant remove a b").is(t, 0)
+				m.root("role delete removed-tenant:a:/a/").is(t, 0)
+				m.root("role delete removed-tenant:b:/b/").is(t, 0)
 				if err := os.RemoveAll("logins"); err != nil {
 					t.Fatal(err)
 				}
@@ -264,6 +266,7 @@ func TestRemedyResetPassword(t *testing.T) {
 	}
 	servertest.WriteFile(t, ".", "former.json", m.read("logins/ann.json"))
 	m.root("tenant remove ann --delete-keys").is(t, 0, "until revision 1 is compacted. ")
+	m.root("role delete removed-tenant:ann:/a/").is(t, 0)
 	said := m.root("tenant add ann --prefix=/a/ --out=logins").is(t, 0, warning, "Delete logins/ann.json,").stderr
 	if err := os.Remove("logins/ann.json"); err != nil {
 		t.Fatal(err)
@@ -288,10 +291,26 @@ func TestRemedyAddTenantAgain(t *testing.T) {
 	const correction = "tenant add pg --prefix=/service/pg/ --out=logins"
 	said := m.root(correction).is(t, 1, `has the prefix "/pg/"`, "loses its password, its other roles and its leases")
 	m.follow(said.stderr, "tenant remove").is(t, 0, "1 lease and 1 key")
+	m.follow(said.stderr, "role delete").is(t, 0)
 	m.root(correction).is(t, 0, "Wrote")
 	with("logins/pg.json", "put /service/pg/k v").is(t, 0)
 	m.root("get /pg/config").is(t, 0, "stays")
 	m.root("tenant list -w json").is(t, 0, `"writesBeyondPrefix":false`)
+}
+
+// The successor of a removed tenant is refused before anything changes. The printed step admits it, at the stated cost.
+func TestRemedyReuseTenant(t *testing.T) {
+	m := startShared(t)
+	m.root("tenant add ann bob").is(t, 0)
+	m.root("put /ann/k former").is(t, 0)
+	m.root("tenant remove ann bob --delete-keys").is(t, 0)
+	m.root("tenant add all --prefix=/").is(t, 1, `of the removed tenant "ann"`, "one of 2 such roles")
+	const add = "tenant add new ann --out=logins"
+	said := m.root(add).is(t, 1, "choose another name", "nothing was changed", "An archive shows those values").stderr
+	m.hasNoFile("logins/new.json")
+	m.follow(said, "role delete").is(t, 0)
+	m.root(add).is(t, 0, "Wrote logins/ann.json")
+	with("logins/ann.json", "get /ann/k --rev=2").is(t, 0, "former")
 }
 
 // An undelete that stops at a limit names that one, and ends after the printed steps.

@@ -74,6 +74,9 @@ func (s *Service) Add(ctx context.Context, r *holdfastpb.TenantAddRequest) (*hol
 	if c.Hash, err = s.host.Access.PasswordHash(ctx, password, ""); err != nil {
 		return nil, err
 	}
+	if err := s.checkReuse(ctx, &c); err != nil {
+		return nil, err
+	}
 	reply, err := s.propose(ctx, &c)
 	if err != nil {
 		return nil, err
@@ -117,6 +120,9 @@ func (s *Service) Remove(
 	if err := s.checkPossible(ctx, &c); err != nil {
 		return nil, err
 	}
+	if _, err := explainMigration(s.host.AddTombstone(ctx, r.Name)); err != nil {
+		return nil, err
+	}
 	reply, err := s.propose(ctx, &c)
 	if err != nil {
 		return nil, err
@@ -146,9 +152,27 @@ func (s *Service) checkPossible(ctx context.Context, c *command.TenantChange) er
 	return rpcerror.Status(err)
 }
 
+// checkReuse returns a gRPC status if c would add a tenant with the name or a part of the prefix of a removed one. The
+// state machine cannot decide that, because members of earlier releases would decide otherwise.
+func (s *Service) checkReuse(ctx context.Context, c *command.TenantChange) error {
+	// Another member may have just acknowledged a removal.
+	if err := s.host.Access.ReadOwnIndex(ctx); err != nil {
+		return s.host.ReadFailed(err)
+	}
+	users := s.host.Node.Auth().Snapshot()
+	if users.Tenant(c.Name) != nil {
+		return nil
+	}
+	return rpcerror.Status(auth.CheckReuse(users.Roles(), c.Name, c.Prefix))
+}
+
 // propose executes a change. The error is a gRPC status.
 func (s *Service) propose(ctx context.Context, c *command.TenantChange) (machine.Reply, error) {
-	reply, err := server.Propose(ctx, s.host, command.KindTenant, c, command.AppendTenantChange(nil, c))
+	return explainMigration(server.Propose(ctx, s.host, command.KindTenant, c, command.AppendTenantChange(nil, c)))
+}
+
+// explainMigration passes on the outcome of a proposal, with errMigration if a migration has refused it.
+func explainMigration(reply machine.Reply, err error) (machine.Reply, error) {
 	if errors.Is(reply.Err, machine.ErrFollowing) || errors.Is(reply.Err, machine.ErrFenced) {
 		return reply, errMigration
 	}

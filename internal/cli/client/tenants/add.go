@@ -38,6 +38,8 @@ A new user gets a generated password. A user that exists becomes a tenant, and k
 keeps its password and limits, so the command can be repeated. Files are never replaced: the password in an existing
 NAME.json is used again, with a warning if the user is new.
 
+A new tenant cannot get the name of a removed one, or a prefix that overlaps a removed one's.
+
 The default limits are --size=16Mi --rate=64Ki --leases=1000 --watches=1000.`,
 		Example: `  tenant add alice bob --size=16Mi --out=logins
   tenant add alice --reset-password --out=logins
@@ -138,6 +140,9 @@ func (a *adder) plan(names []string) (newcomers []newcomer, err error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := a.checkReuse(names, prefixes); err != nil {
+		return nil, err
+	}
 	if a.certificate {
 		a.certificates, err = newCertificateFiles(a.out, a.to)
 	} else if a.out != "" {
@@ -154,7 +159,7 @@ func (a *adder) plan(names []string) (newcomers []newcomer, err error) {
 	for _, name := range names {
 		n := newcomer{name: name, prefix: cmp.Or(a.prefix, prefixes[name], "/"+name+"/")}
 		if present, isTenant := prefixes[name]; isTenant && present != n.prefix {
-			return nil, a.needsRemoval(name,
+			return nil, a.needsRemoval(name, present,
 				fmt.Errorf("%s: the tenant exists: %[1]q has the prefix %q; nothing was changed", name, present))
 		}
 		if n.isNew = !slices.Contains(users.Users, name); a.usesPasswords() && (a.resetPassword || n.isNew) {
@@ -221,8 +226,8 @@ func (a *adder) send(n newcomer) (r *holdfastpb.TenantAddResponse, rejected bool
 	case n.password == "" || r.PasswordValid:
 		return r, false, nil
 	case r.Tenant.NoPassword:
-		return nil, true, a.needsRemoval(n.name, errors.New("it is a tenant, but its user was made without "+
-			"a password, and cannot get one; --certificate issues files for it"))
+		return nil, true, a.needsRemoval(n.name, n.prefix, errors.New("it is a tenant, but its user was made "+
+			"without a password, and cannot get one; --certificate issues files for it"))
 	case !a.resetPassword && n.hasFiles:
 		return nil, true, &cmdline.Error{Code: cmdline.ExitFailed, Hint: a.resetAdvice(n),
 			Err: fmt.Errorf("it is a tenant, but the password in %s is not its user's", a.logins.path(n.name))}

@@ -2,20 +2,44 @@ package tenants
 
 import (
 	"context"
+	"errors"
+	"fmt"
 
 	"holdfast/internal/cli/cmdline"
 	"holdfast/internal/feature/diagnose/logins"
 	"holdfast/internal/feature/diagnose/remedy"
 	"holdfast/internal/lib/shell"
+	"holdfast/internal/state/auth"
 )
 
 // This file has what "tenant add" says about who can log in afterwards.
 
 // needsRemoval adds the advice to an error that only the removal of the tenant can end.
-func (a *adder) needsRemoval(name string, err error) error {
+func (a *adder) needsRemoval(name, prefix string, err error) error {
 	remove := shell.ToCluster(a.to.Flags, "tenant", "remove", name)
-	hint := remedy.AddTenantAgain.Text(remedy.Shape{}, "{remove}", remove)
+	free := shell.ToCluster(a.to.Flags, "role", "delete", auth.Tombstone{Name: name, Prefix: []byte(prefix)}.Role())
+	hint := remedy.AddTenantAgain.Text(remedy.Shape{}, "{remove}", remove, "{free}", free)
 	return &cmdline.Error{Code: cmdline.ExitFailed, Err: err, Hint: hint}
+}
+
+// checkReuse refuses new tenants that would succeed removed ones. The member checks that too, but only when it gets to
+// that tenant, and without advice. prefixes has those of the existing tenants.
+func (a *adder) checkReuse(names []string, prefixes map[string]string) error {
+	roles, err := request(a.session, a.client.RoleList)
+	if err != nil {
+		return err
+	}
+	for _, name := range names {
+		if _, isTenant := prefixes[name]; isTenant {
+			continue
+		}
+		if refusal, ok := errors.AsType[*auth.ReuseError](auth.CheckReuse(roles.Roles, name, []byte(a.prefix))); ok {
+			free := shell.ToCluster(a.to.Flags, "role", "delete", refusal.Role)
+			return &cmdline.Error{Code: cmdline.ExitFailed, Err: fmt.Errorf("%s: %w; nothing was changed", name, refusal),
+				Hint: remedy.ReuseTenant.Text(remedy.Shape{}, "{free}", free)}
+		}
+	}
+	return nil
 }
 
 // resetAdvice says how a tenant gets a credentials file with a new password.

@@ -59,7 +59,9 @@ func removeCommand(f *connect.Program) *cobra.Command {
 		Long: `Remove tenants with their users and roles, and end their logins, watches and leases.
 
 The keys of those leases are deleted. The other keys stay, unless --delete-keys is given. The history
-keeps deleted values until it is compacted, and whoever gets the prefix next can read them.`,
+keeps deleted values until it is compacted.
+
+The role removed-tenant:NAME:PREFIX stays. While it exists, no new tenant gets that name or an overlapping prefix.`,
 	}
 	deleteKeys := cmd.Flags().Bool("delete-keys", false, "also delete all keys under the prefix")
 	cmdline.AddYesFlag(cmd)

@@ -22,8 +22,8 @@ func (s *session) warnOfHistory(revision int64) {
 		latest := time.Now().Add(retention + min(retention, time.Hour))
 		until += ", which the members do by about " + timetext.Format(timetext.RoundUp(latest, time.Minute))
 	}
-	cmdline.Warn(s.cmd, "the history keeps the deleted values %s. So long, whoever gets the prefix can read and "+
-		"undelete them. An archive and backups keep them longer.", until)
+	cmdline.Warn(s.cmd, "the history keeps the deleted values %s. So long, whoever may read the prefix can read "+
+		"them. An archive and backups keep them longer.", until)
 }
 
 // longestRetention returns for how long the cluster keeps its history, whichever member leads. It is 0 if a member

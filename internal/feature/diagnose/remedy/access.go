@@ -37,8 +37,18 @@ var (
 		needs: []need{{clause: "its clients may stop"}},
 		goal:  "remove the tenant and add it again",
 		cost: "Its user loses its password, its other roles and its leases, and the keys of those leases are deleted. " +
-			"Its limits are forgotten. Its other keys stay where they are.",
-		steps: `Run "{remove}", delete its files in the directory of --out, and repeat this command.`,
+			"Its limits are forgotten. Its other keys stay where they are, for any later tenant with that prefix.",
+		steps: `Run "{remove}" and "{free}", delete its files in the directory of --out, and repeat this command.`,
+	}
+	ReuseTenant = &Remedy{
+		Name: "reuse-tenant",
+		needs: []need{{clause: "the removed tenant's certificates are revoked or may work again"},
+			{clause: "the new tenant may read its values"}},
+		goal: "free its name and its prefix",
+		cost: "The new tenant can read the keys that are left there, and deleted values until the history is compacted. " +
+			"An archive shows those values for as long as it keeps them, also after a compaction.",
+		steps: `Run "{free}", and repeat this command.`,
+		Block: "operations/tenants.md#use-a-name-or-a-prefix-again",
 	}
 	LiftLimit = &Remedy{
 		Name:  "lift-limit",

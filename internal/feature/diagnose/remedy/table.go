@@ -2,7 +2,7 @@ package remedy
 
 // All lists the remedies.
 var All = []*Remedy{StartServer, Undelete, DiscardHistory, LimitHistory, Disarm, Repair, Rejoin, Replace, Remove,
-	AdmitPasswords, SwitchSecret, StartWithNewSecret, ResetPassword, AddTenantAgain, LiftLimit,
+	AdmitPasswords, SwitchSecret, StartWithNewSecret, ResetPassword, AddTenantAgain, ReuseTenant, LiftLimit,
 	Restore, RecordAddress, TakeDirectory, FinishUpgrade,
 	Recover, ForceNewCluster, UndoRecovery, Renumber, DropOneCluster, FinishRestore, Overrule, StartEmpty, AddMember,
 	RestoreArchive, KeepDiverged, StopOldSite, TakeOver, GiveVotes, ReturnVotes, RestoreSnapshot}
