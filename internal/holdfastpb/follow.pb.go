@@ -596,6 +596,7 @@ func (x *FollowVerifyResponse) GetDifference() string {
 
 type FollowCheckRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
+	OnlyWatchers  bool                   `protobuf:"varint,1,opt,name=only_watchers,json=onlyWatchers,proto3" json:"only_watchers,omitempty"` // do not look for obstacles
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -630,10 +631,20 @@ func (*FollowCheckRequest) Descriptor() ([]byte, []int) {
 	return file_internal_holdfastpb_follow_proto_rawDescGZIP(), []int{7}
 }
 
+func (x *FollowCheckRequest) GetOnlyWatchers() bool {
+	if x != nil {
+		return x.OnlyWatchers
+	}
+	return false
+}
+
 type FollowCheckResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Header        *ResponseHeader        `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
-	Obstacles     []string               `protobuf:"bytes,2,rep,name=obstacles,proto3" json:"obstacles,omitempty"` // sentences; none if nothing stops a cut-over
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Header    *ResponseHeader        `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
+	Obstacles []string               `protobuf:"bytes,2,rep,name=obstacles,proto3" json:"obstacles,omitempty"` // sentences; none if nothing stops a cut-over
+	// watchers has an item for each member of the source. It is empty if the cluster does not follow, or if the leader
+	// runs 0.8.0 or older. Watchers are no obstacle.
+	Watchers      []*FollowWatchers `protobuf:"bytes,3,rep,name=watchers,proto3" json:"watchers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -682,6 +693,74 @@ func (x *FollowCheckResponse) GetObstacles() []string {
 	return nil
 }
 
+func (x *FollowCheckResponse) GetWatchers() []*FollowWatchers {
+	if x != nil {
+		return x.Watchers
+	}
+	return nil
+}
+
+// FollowWatchers are the watchers of other clients at a member of the source.
+type FollowWatchers struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Member        string                 `protobuf:"bytes,1,opt,name=member,proto3" json:"member,omitempty"` // its name; empty if the members are not known
+	Count         int64                  `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"`
+	Error         string                 `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"` // why they cannot be counted
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FollowWatchers) Reset() {
+	*x = FollowWatchers{}
+	mi := &file_internal_holdfastpb_follow_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FollowWatchers) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FollowWatchers) ProtoMessage() {}
+
+func (x *FollowWatchers) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_holdfastpb_follow_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FollowWatchers.ProtoReflect.Descriptor instead.
+func (*FollowWatchers) Descriptor() ([]byte, []int) {
+	return file_internal_holdfastpb_follow_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *FollowWatchers) GetMember() string {
+	if x != nil {
+		return x.Member
+	}
+	return ""
+}
+
+func (x *FollowWatchers) GetCount() int64 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+func (x *FollowWatchers) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
 type FollowCutOverRequest struct {
 	state              protoimpl.MessageState `protogen:"open.v1"`
 	MaxHoldNanoseconds int64                  `protobuf:"varint,1,opt,name=max_hold_nanoseconds,json=maxHoldNanoseconds,proto3" json:"max_hold_nanoseconds,omitempty"` // how long writes may be blocked; 0 means a second
@@ -694,7 +773,7 @@ type FollowCutOverRequest struct {
 
 func (x *FollowCutOverRequest) Reset() {
 	*x = FollowCutOverRequest{}
-	mi := &file_internal_holdfastpb_follow_proto_msgTypes[9]
+	mi := &file_internal_holdfastpb_follow_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -706,7 +785,7 @@ func (x *FollowCutOverRequest) String() string {
 func (*FollowCutOverRequest) ProtoMessage() {}
 
 func (x *FollowCutOverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_holdfastpb_follow_proto_msgTypes[9]
+	mi := &file_internal_holdfastpb_follow_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -719,7 +798,7 @@ func (x *FollowCutOverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowCutOverRequest.ProtoReflect.Descriptor instead.
 func (*FollowCutOverRequest) Descriptor() ([]byte, []int) {
-	return file_internal_holdfastpb_follow_proto_rawDescGZIP(), []int{9}
+	return file_internal_holdfastpb_follow_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *FollowCutOverRequest) GetMaxHoldNanoseconds() int64 {
@@ -760,7 +839,7 @@ type FollowCutOverResponse struct {
 
 func (x *FollowCutOverResponse) Reset() {
 	*x = FollowCutOverResponse{}
-	mi := &file_internal_holdfastpb_follow_proto_msgTypes[10]
+	mi := &file_internal_holdfastpb_follow_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -772,7 +851,7 @@ func (x *FollowCutOverResponse) String() string {
 func (*FollowCutOverResponse) ProtoMessage() {}
 
 func (x *FollowCutOverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_holdfastpb_follow_proto_msgTypes[10]
+	mi := &file_internal_holdfastpb_follow_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -785,7 +864,7 @@ func (x *FollowCutOverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowCutOverResponse.ProtoReflect.Descriptor instead.
 func (*FollowCutOverResponse) Descriptor() ([]byte, []int) {
-	return file_internal_holdfastpb_follow_proto_rawDescGZIP(), []int{10}
+	return file_internal_holdfastpb_follow_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *FollowCutOverResponse) GetHeader() *ResponseHeader {
@@ -859,7 +938,7 @@ type FollowUnfenceRequest struct {
 
 func (x *FollowUnfenceRequest) Reset() {
 	*x = FollowUnfenceRequest{}
-	mi := &file_internal_holdfastpb_follow_proto_msgTypes[11]
+	mi := &file_internal_holdfastpb_follow_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -871,7 +950,7 @@ func (x *FollowUnfenceRequest) String() string {
 func (*FollowUnfenceRequest) ProtoMessage() {}
 
 func (x *FollowUnfenceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_holdfastpb_follow_proto_msgTypes[11]
+	mi := &file_internal_holdfastpb_follow_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -884,7 +963,7 @@ func (x *FollowUnfenceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowUnfenceRequest.ProtoReflect.Descriptor instead.
 func (*FollowUnfenceRequest) Descriptor() ([]byte, []int) {
-	return file_internal_holdfastpb_follow_proto_rawDescGZIP(), []int{11}
+	return file_internal_holdfastpb_follow_proto_rawDescGZIP(), []int{12}
 }
 
 type FollowUnfenceResponse struct {
@@ -897,7 +976,7 @@ type FollowUnfenceResponse struct {
 
 func (x *FollowUnfenceResponse) Reset() {
 	*x = FollowUnfenceResponse{}
-	mi := &file_internal_holdfastpb_follow_proto_msgTypes[12]
+	mi := &file_internal_holdfastpb_follow_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -909,7 +988,7 @@ func (x *FollowUnfenceResponse) String() string {
 func (*FollowUnfenceResponse) ProtoMessage() {}
 
 func (x *FollowUnfenceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_holdfastpb_follow_proto_msgTypes[12]
+	mi := &file_internal_holdfastpb_follow_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -922,7 +1001,7 @@ func (x *FollowUnfenceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowUnfenceResponse.ProtoReflect.Descriptor instead.
 func (*FollowUnfenceResponse) Descriptor() ([]byte, []int) {
-	return file_internal_holdfastpb_follow_proto_rawDescGZIP(), []int{12}
+	return file_internal_holdfastpb_follow_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *FollowUnfenceResponse) GetHeader() *ResponseHeader {
@@ -947,7 +1026,7 @@ type FollowEndRequest struct {
 
 func (x *FollowEndRequest) Reset() {
 	*x = FollowEndRequest{}
-	mi := &file_internal_holdfastpb_follow_proto_msgTypes[13]
+	mi := &file_internal_holdfastpb_follow_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -959,7 +1038,7 @@ func (x *FollowEndRequest) String() string {
 func (*FollowEndRequest) ProtoMessage() {}
 
 func (x *FollowEndRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_holdfastpb_follow_proto_msgTypes[13]
+	mi := &file_internal_holdfastpb_follow_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -972,7 +1051,7 @@ func (x *FollowEndRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowEndRequest.ProtoReflect.Descriptor instead.
 func (*FollowEndRequest) Descriptor() ([]byte, []int) {
-	return file_internal_holdfastpb_follow_proto_rawDescGZIP(), []int{13}
+	return file_internal_holdfastpb_follow_proto_rawDescGZIP(), []int{14}
 }
 
 type FollowEndResponse struct {
@@ -984,7 +1063,7 @@ type FollowEndResponse struct {
 
 func (x *FollowEndResponse) Reset() {
 	*x = FollowEndResponse{}
-	mi := &file_internal_holdfastpb_follow_proto_msgTypes[14]
+	mi := &file_internal_holdfastpb_follow_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -996,7 +1075,7 @@ func (x *FollowEndResponse) String() string {
 func (*FollowEndResponse) ProtoMessage() {}
 
 func (x *FollowEndResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_holdfastpb_follow_proto_msgTypes[14]
+	mi := &file_internal_holdfastpb_follow_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1009,7 +1088,7 @@ func (x *FollowEndResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowEndResponse.ProtoReflect.Descriptor instead.
 func (*FollowEndResponse) Descriptor() ([]byte, []int) {
-	return file_internal_holdfastpb_follow_proto_rawDescGZIP(), []int{14}
+	return file_internal_holdfastpb_follow_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *FollowEndResponse) GetHeader() *ResponseHeader {
@@ -1030,7 +1109,7 @@ type FollowHoldRequest struct {
 
 func (x *FollowHoldRequest) Reset() {
 	*x = FollowHoldRequest{}
-	mi := &file_internal_holdfastpb_follow_proto_msgTypes[15]
+	mi := &file_internal_holdfastpb_follow_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1042,7 +1121,7 @@ func (x *FollowHoldRequest) String() string {
 func (*FollowHoldRequest) ProtoMessage() {}
 
 func (x *FollowHoldRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_holdfastpb_follow_proto_msgTypes[15]
+	mi := &file_internal_holdfastpb_follow_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1055,7 +1134,7 @@ func (x *FollowHoldRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowHoldRequest.ProtoReflect.Descriptor instead.
 func (*FollowHoldRequest) Descriptor() ([]byte, []int) {
-	return file_internal_holdfastpb_follow_proto_rawDescGZIP(), []int{15}
+	return file_internal_holdfastpb_follow_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *FollowHoldRequest) GetTarget() uint64 {
@@ -1090,7 +1169,7 @@ type FollowHoldResponse struct {
 
 func (x *FollowHoldResponse) Reset() {
 	*x = FollowHoldResponse{}
-	mi := &file_internal_holdfastpb_follow_proto_msgTypes[16]
+	mi := &file_internal_holdfastpb_follow_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1102,7 +1181,7 @@ func (x *FollowHoldResponse) String() string {
 func (*FollowHoldResponse) ProtoMessage() {}
 
 func (x *FollowHoldResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_holdfastpb_follow_proto_msgTypes[16]
+	mi := &file_internal_holdfastpb_follow_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1115,7 +1194,7 @@ func (x *FollowHoldResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowHoldResponse.ProtoReflect.Descriptor instead.
 func (*FollowHoldResponse) Descriptor() ([]byte, []int) {
-	return file_internal_holdfastpb_follow_proto_rawDescGZIP(), []int{16}
+	return file_internal_holdfastpb_follow_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *FollowHoldResponse) GetHeader() *ResponseHeader {
@@ -1151,7 +1230,7 @@ type FollowHandOverRequest struct {
 
 func (x *FollowHandOverRequest) Reset() {
 	*x = FollowHandOverRequest{}
-	mi := &file_internal_holdfastpb_follow_proto_msgTypes[17]
+	mi := &file_internal_holdfastpb_follow_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1163,7 +1242,7 @@ func (x *FollowHandOverRequest) String() string {
 func (*FollowHandOverRequest) ProtoMessage() {}
 
 func (x *FollowHandOverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_holdfastpb_follow_proto_msgTypes[17]
+	mi := &file_internal_holdfastpb_follow_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1176,7 +1255,7 @@ func (x *FollowHandOverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowHandOverRequest.ProtoReflect.Descriptor instead.
 func (*FollowHandOverRequest) Descriptor() ([]byte, []int) {
-	return file_internal_holdfastpb_follow_proto_rawDescGZIP(), []int{17}
+	return file_internal_holdfastpb_follow_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *FollowHandOverRequest) GetHold() uint64 {
@@ -1216,7 +1295,7 @@ type FollowHandOverResponse struct {
 
 func (x *FollowHandOverResponse) Reset() {
 	*x = FollowHandOverResponse{}
-	mi := &file_internal_holdfastpb_follow_proto_msgTypes[18]
+	mi := &file_internal_holdfastpb_follow_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1228,7 +1307,7 @@ func (x *FollowHandOverResponse) String() string {
 func (*FollowHandOverResponse) ProtoMessage() {}
 
 func (x *FollowHandOverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_holdfastpb_follow_proto_msgTypes[18]
+	mi := &file_internal_holdfastpb_follow_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1241,7 +1320,7 @@ func (x *FollowHandOverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowHandOverResponse.ProtoReflect.Descriptor instead.
 func (*FollowHandOverResponse) Descriptor() ([]byte, []int) {
-	return file_internal_holdfastpb_follow_proto_rawDescGZIP(), []int{18}
+	return file_internal_holdfastpb_follow_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *FollowHandOverResponse) GetHeader() *ResponseHeader {
@@ -1260,7 +1339,7 @@ type FollowReleaseRequest struct {
 
 func (x *FollowReleaseRequest) Reset() {
 	*x = FollowReleaseRequest{}
-	mi := &file_internal_holdfastpb_follow_proto_msgTypes[19]
+	mi := &file_internal_holdfastpb_follow_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1272,7 +1351,7 @@ func (x *FollowReleaseRequest) String() string {
 func (*FollowReleaseRequest) ProtoMessage() {}
 
 func (x *FollowReleaseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_holdfastpb_follow_proto_msgTypes[19]
+	mi := &file_internal_holdfastpb_follow_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1285,7 +1364,7 @@ func (x *FollowReleaseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowReleaseRequest.ProtoReflect.Descriptor instead.
 func (*FollowReleaseRequest) Descriptor() ([]byte, []int) {
-	return file_internal_holdfastpb_follow_proto_rawDescGZIP(), []int{19}
+	return file_internal_holdfastpb_follow_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *FollowReleaseRequest) GetHold() uint64 {
@@ -1304,7 +1383,7 @@ type FollowReleaseResponse struct {
 
 func (x *FollowReleaseResponse) Reset() {
 	*x = FollowReleaseResponse{}
-	mi := &file_internal_holdfastpb_follow_proto_msgTypes[20]
+	mi := &file_internal_holdfastpb_follow_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1316,7 +1395,7 @@ func (x *FollowReleaseResponse) String() string {
 func (*FollowReleaseResponse) ProtoMessage() {}
 
 func (x *FollowReleaseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_holdfastpb_follow_proto_msgTypes[20]
+	mi := &file_internal_holdfastpb_follow_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1329,7 +1408,7 @@ func (x *FollowReleaseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowReleaseResponse.ProtoReflect.Descriptor instead.
 func (*FollowReleaseResponse) Descriptor() ([]byte, []int) {
-	return file_internal_holdfastpb_follow_proto_rawDescGZIP(), []int{20}
+	return file_internal_holdfastpb_follow_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *FollowReleaseResponse) GetHeader() *ResponseHeader {
@@ -1352,7 +1431,7 @@ type FollowBesideRequest struct {
 
 func (x *FollowBesideRequest) Reset() {
 	*x = FollowBesideRequest{}
-	mi := &file_internal_holdfastpb_follow_proto_msgTypes[21]
+	mi := &file_internal_holdfastpb_follow_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1364,7 +1443,7 @@ func (x *FollowBesideRequest) String() string {
 func (*FollowBesideRequest) ProtoMessage() {}
 
 func (x *FollowBesideRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_holdfastpb_follow_proto_msgTypes[21]
+	mi := &file_internal_holdfastpb_follow_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1377,7 +1456,7 @@ func (x *FollowBesideRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowBesideRequest.ProtoReflect.Descriptor instead.
 func (*FollowBesideRequest) Descriptor() ([]byte, []int) {
-	return file_internal_holdfastpb_follow_proto_rawDescGZIP(), []int{21}
+	return file_internal_holdfastpb_follow_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *FollowBesideRequest) GetTarget() uint64 {
@@ -1421,7 +1500,7 @@ type FollowBesideResponse struct {
 
 func (x *FollowBesideResponse) Reset() {
 	*x = FollowBesideResponse{}
-	mi := &file_internal_holdfastpb_follow_proto_msgTypes[22]
+	mi := &file_internal_holdfastpb_follow_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1433,7 +1512,7 @@ func (x *FollowBesideResponse) String() string {
 func (*FollowBesideResponse) ProtoMessage() {}
 
 func (x *FollowBesideResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_holdfastpb_follow_proto_msgTypes[22]
+	mi := &file_internal_holdfastpb_follow_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1446,7 +1525,7 @@ func (x *FollowBesideResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowBesideResponse.ProtoReflect.Descriptor instead.
 func (*FollowBesideResponse) Descriptor() ([]byte, []int) {
-	return file_internal_holdfastpb_follow_proto_rawDescGZIP(), []int{22}
+	return file_internal_holdfastpb_follow_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *FollowBesideResponse) GetHeader() *ResponseHeader {
@@ -1494,7 +1573,7 @@ type FollowLease struct {
 
 func (x *FollowLease) Reset() {
 	*x = FollowLease{}
-	mi := &file_internal_holdfastpb_follow_proto_msgTypes[23]
+	mi := &file_internal_holdfastpb_follow_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1506,7 +1585,7 @@ func (x *FollowLease) String() string {
 func (*FollowLease) ProtoMessage() {}
 
 func (x *FollowLease) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_holdfastpb_follow_proto_msgTypes[23]
+	mi := &file_internal_holdfastpb_follow_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1519,7 +1598,7 @@ func (x *FollowLease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowLease.ProtoReflect.Descriptor instead.
 func (*FollowLease) Descriptor() ([]byte, []int) {
-	return file_internal_holdfastpb_follow_proto_rawDescGZIP(), []int{23}
+	return file_internal_holdfastpb_follow_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *FollowLease) GetId() int64 {
@@ -1548,7 +1627,7 @@ type FollowUser struct {
 
 func (x *FollowUser) Reset() {
 	*x = FollowUser{}
-	mi := &file_internal_holdfastpb_follow_proto_msgTypes[24]
+	mi := &file_internal_holdfastpb_follow_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1560,7 +1639,7 @@ func (x *FollowUser) String() string {
 func (*FollowUser) ProtoMessage() {}
 
 func (x *FollowUser) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_holdfastpb_follow_proto_msgTypes[24]
+	mi := &file_internal_holdfastpb_follow_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1573,7 +1652,7 @@ func (x *FollowUser) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowUser.ProtoReflect.Descriptor instead.
 func (*FollowUser) Descriptor() ([]byte, []int) {
-	return file_internal_holdfastpb_follow_proto_rawDescGZIP(), []int{24}
+	return file_internal_holdfastpb_follow_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *FollowUser) GetName() string {
@@ -1614,7 +1693,7 @@ type FollowRole struct {
 
 func (x *FollowRole) Reset() {
 	*x = FollowRole{}
-	mi := &file_internal_holdfastpb_follow_proto_msgTypes[25]
+	mi := &file_internal_holdfastpb_follow_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1626,7 +1705,7 @@ func (x *FollowRole) String() string {
 func (*FollowRole) ProtoMessage() {}
 
 func (x *FollowRole) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_holdfastpb_follow_proto_msgTypes[25]
+	mi := &file_internal_holdfastpb_follow_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1639,7 +1718,7 @@ func (x *FollowRole) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowRole.ProtoReflect.Descriptor instead.
 func (*FollowRole) Descriptor() ([]byte, []int) {
-	return file_internal_holdfastpb_follow_proto_rawDescGZIP(), []int{25}
+	return file_internal_holdfastpb_follow_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *FollowRole) GetName() string {
@@ -1667,7 +1746,7 @@ type FollowPermission struct {
 
 func (x *FollowPermission) Reset() {
 	*x = FollowPermission{}
-	mi := &file_internal_holdfastpb_follow_proto_msgTypes[26]
+	mi := &file_internal_holdfastpb_follow_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1679,7 +1758,7 @@ func (x *FollowPermission) String() string {
 func (*FollowPermission) ProtoMessage() {}
 
 func (x *FollowPermission) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_holdfastpb_follow_proto_msgTypes[26]
+	mi := &file_internal_holdfastpb_follow_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1692,7 +1771,7 @@ func (x *FollowPermission) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowPermission.ProtoReflect.Descriptor instead.
 func (*FollowPermission) Descriptor() ([]byte, []int) {
-	return file_internal_holdfastpb_follow_proto_rawDescGZIP(), []int{26}
+	return file_internal_holdfastpb_follow_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *FollowPermission) GetType() int32 {
@@ -1726,7 +1805,7 @@ type FollowUsersRequest struct {
 
 func (x *FollowUsersRequest) Reset() {
 	*x = FollowUsersRequest{}
-	mi := &file_internal_holdfastpb_follow_proto_msgTypes[27]
+	mi := &file_internal_holdfastpb_follow_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1738,7 +1817,7 @@ func (x *FollowUsersRequest) String() string {
 func (*FollowUsersRequest) ProtoMessage() {}
 
 func (x *FollowUsersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_holdfastpb_follow_proto_msgTypes[27]
+	mi := &file_internal_holdfastpb_follow_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1751,7 +1830,7 @@ func (x *FollowUsersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowUsersRequest.ProtoReflect.Descriptor instead.
 func (*FollowUsersRequest) Descriptor() ([]byte, []int) {
-	return file_internal_holdfastpb_follow_proto_rawDescGZIP(), []int{27}
+	return file_internal_holdfastpb_follow_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *FollowUsersRequest) GetPasswords() bool {
@@ -1769,7 +1848,7 @@ type FollowUsersResponse struct {
 
 func (x *FollowUsersResponse) Reset() {
 	*x = FollowUsersResponse{}
-	mi := &file_internal_holdfastpb_follow_proto_msgTypes[28]
+	mi := &file_internal_holdfastpb_follow_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1781,7 +1860,7 @@ func (x *FollowUsersResponse) String() string {
 func (*FollowUsersResponse) ProtoMessage() {}
 
 func (x *FollowUsersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_holdfastpb_follow_proto_msgTypes[28]
+	mi := &file_internal_holdfastpb_follow_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1794,7 +1873,7 @@ func (x *FollowUsersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowUsersResponse.ProtoReflect.Descriptor instead.
 func (*FollowUsersResponse) Descriptor() ([]byte, []int) {
-	return file_internal_holdfastpb_follow_proto_rawDescGZIP(), []int{28}
+	return file_internal_holdfastpb_follow_proto_rawDescGZIP(), []int{29}
 }
 
 // FollowAuthorRequest announces a write that a member forwards to the source, or reports what it has changed.
@@ -1815,7 +1894,7 @@ type FollowAuthorRequest struct {
 
 func (x *FollowAuthorRequest) Reset() {
 	*x = FollowAuthorRequest{}
-	mi := &file_internal_holdfastpb_follow_proto_msgTypes[29]
+	mi := &file_internal_holdfastpb_follow_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1827,7 +1906,7 @@ func (x *FollowAuthorRequest) String() string {
 func (*FollowAuthorRequest) ProtoMessage() {}
 
 func (x *FollowAuthorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_holdfastpb_follow_proto_msgTypes[29]
+	mi := &file_internal_holdfastpb_follow_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1840,7 +1919,7 @@ func (x *FollowAuthorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowAuthorRequest.ProtoReflect.Descriptor instead.
 func (*FollowAuthorRequest) Descriptor() ([]byte, []int) {
-	return file_internal_holdfastpb_follow_proto_rawDescGZIP(), []int{29}
+	return file_internal_holdfastpb_follow_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *FollowAuthorRequest) GetTicket() uint64 {
@@ -1914,7 +1993,7 @@ type FollowAuthorResponse struct {
 
 func (x *FollowAuthorResponse) Reset() {
 	*x = FollowAuthorResponse{}
-	mi := &file_internal_holdfastpb_follow_proto_msgTypes[30]
+	mi := &file_internal_holdfastpb_follow_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1926,7 +2005,7 @@ func (x *FollowAuthorResponse) String() string {
 func (*FollowAuthorResponse) ProtoMessage() {}
 
 func (x *FollowAuthorResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_holdfastpb_follow_proto_msgTypes[30]
+	mi := &file_internal_holdfastpb_follow_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1939,7 +2018,7 @@ func (x *FollowAuthorResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowAuthorResponse.ProtoReflect.Descriptor instead.
 func (*FollowAuthorResponse) Descriptor() ([]byte, []int) {
-	return file_internal_holdfastpb_follow_proto_rawDescGZIP(), []int{30}
+	return file_internal_holdfastpb_follow_proto_rawDescGZIP(), []int{31}
 }
 
 var File_internal_holdfastpb_follow_proto protoreflect.FileDescriptor
@@ -1999,11 +2078,17 @@ const file_internal_holdfastpb_follow_proto_rawDesc = "" +
 	"sourceHash\x12\x1e\n" +
 	"\n" +
 	"difference\x18\x05 \x01(\tR\n" +
-	"difference\"\x14\n" +
-	"\x12FollowCheckRequest\"h\n" +
+	"difference\"9\n" +
+	"\x12FollowCheckRequest\x12#\n" +
+	"\ronly_watchers\x18\x01 \x01(\bR\fonlyWatchers\"\xa1\x01\n" +
 	"\x13FollowCheckResponse\x123\n" +
 	"\x06header\x18\x01 \x01(\v2\x1b.holdfast.v1.ResponseHeaderR\x06header\x12\x1c\n" +
-	"\tobstacles\x18\x02 \x03(\tR\tobstacles\"\x84\x01\n" +
+	"\tobstacles\x18\x02 \x03(\tR\tobstacles\x127\n" +
+	"\bwatchers\x18\x03 \x03(\v2\x1b.holdfast.v1.FollowWatchersR\bwatchers\"T\n" +
+	"\x0eFollowWatchers\x12\x16\n" +
+	"\x06member\x18\x01 \x01(\tR\x06member\x12\x14\n" +
+	"\x05count\x18\x02 \x01(\x03R\x05count\x12\x14\n" +
+	"\x05error\x18\x03 \x01(\tR\x05error\"\x84\x01\n" +
 	"\x14FollowCutOverRequest\x120\n" +
 	"\x14max_hold_nanoseconds\x18\x01 \x01(\x03R\x12maxHoldNanoseconds\x12\x14\n" +
 	"\x05force\x18\x02 \x01(\bR\x05force\x12$\n" +
@@ -2114,7 +2199,7 @@ func file_internal_holdfastpb_follow_proto_rawDescGZIP() []byte {
 	return file_internal_holdfastpb_follow_proto_rawDescData
 }
 
-var file_internal_holdfastpb_follow_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
+var file_internal_holdfastpb_follow_proto_msgTypes = make([]protoimpl.MessageInfo, 32)
 var file_internal_holdfastpb_follow_proto_goTypes = []any{
 	(*FollowStateRequest)(nil),     // 0: holdfast.v1.FollowStateRequest
 	(*FollowStateResponse)(nil),    // 1: holdfast.v1.FollowStateResponse
@@ -2125,77 +2210,79 @@ var file_internal_holdfastpb_follow_proto_goTypes = []any{
 	(*FollowVerifyResponse)(nil),   // 6: holdfast.v1.FollowVerifyResponse
 	(*FollowCheckRequest)(nil),     // 7: holdfast.v1.FollowCheckRequest
 	(*FollowCheckResponse)(nil),    // 8: holdfast.v1.FollowCheckResponse
-	(*FollowCutOverRequest)(nil),   // 9: holdfast.v1.FollowCutOverRequest
-	(*FollowCutOverResponse)(nil),  // 10: holdfast.v1.FollowCutOverResponse
-	(*FollowUnfenceRequest)(nil),   // 11: holdfast.v1.FollowUnfenceRequest
-	(*FollowUnfenceResponse)(nil),  // 12: holdfast.v1.FollowUnfenceResponse
-	(*FollowEndRequest)(nil),       // 13: holdfast.v1.FollowEndRequest
-	(*FollowEndResponse)(nil),      // 14: holdfast.v1.FollowEndResponse
-	(*FollowHoldRequest)(nil),      // 15: holdfast.v1.FollowHoldRequest
-	(*FollowHoldResponse)(nil),     // 16: holdfast.v1.FollowHoldResponse
-	(*FollowHandOverRequest)(nil),  // 17: holdfast.v1.FollowHandOverRequest
-	(*FollowHandOverResponse)(nil), // 18: holdfast.v1.FollowHandOverResponse
-	(*FollowReleaseRequest)(nil),   // 19: holdfast.v1.FollowReleaseRequest
-	(*FollowReleaseResponse)(nil),  // 20: holdfast.v1.FollowReleaseResponse
-	(*FollowBesideRequest)(nil),    // 21: holdfast.v1.FollowBesideRequest
-	(*FollowBesideResponse)(nil),   // 22: holdfast.v1.FollowBesideResponse
-	(*FollowLease)(nil),            // 23: holdfast.v1.FollowLease
-	(*FollowUser)(nil),             // 24: holdfast.v1.FollowUser
-	(*FollowRole)(nil),             // 25: holdfast.v1.FollowRole
-	(*FollowPermission)(nil),       // 26: holdfast.v1.FollowPermission
-	(*FollowUsersRequest)(nil),     // 27: holdfast.v1.FollowUsersRequest
-	(*FollowUsersResponse)(nil),    // 28: holdfast.v1.FollowUsersResponse
-	(*FollowAuthorRequest)(nil),    // 29: holdfast.v1.FollowAuthorRequest
-	(*FollowAuthorResponse)(nil),   // 30: holdfast.v1.FollowAuthorResponse
-	(*ResponseHeader)(nil),         // 31: holdfast.v1.ResponseHeader
+	(*FollowWatchers)(nil),         // 9: holdfast.v1.FollowWatchers
+	(*FollowCutOverRequest)(nil),   // 10: holdfast.v1.FollowCutOverRequest
+	(*FollowCutOverResponse)(nil),  // 11: holdfast.v1.FollowCutOverResponse
+	(*FollowUnfenceRequest)(nil),   // 12: holdfast.v1.FollowUnfenceRequest
+	(*FollowUnfenceResponse)(nil),  // 13: holdfast.v1.FollowUnfenceResponse
+	(*FollowEndRequest)(nil),       // 14: holdfast.v1.FollowEndRequest
+	(*FollowEndResponse)(nil),      // 15: holdfast.v1.FollowEndResponse
+	(*FollowHoldRequest)(nil),      // 16: holdfast.v1.FollowHoldRequest
+	(*FollowHoldResponse)(nil),     // 17: holdfast.v1.FollowHoldResponse
+	(*FollowHandOverRequest)(nil),  // 18: holdfast.v1.FollowHandOverRequest
+	(*FollowHandOverResponse)(nil), // 19: holdfast.v1.FollowHandOverResponse
+	(*FollowReleaseRequest)(nil),   // 20: holdfast.v1.FollowReleaseRequest
+	(*FollowReleaseResponse)(nil),  // 21: holdfast.v1.FollowReleaseResponse
+	(*FollowBesideRequest)(nil),    // 22: holdfast.v1.FollowBesideRequest
+	(*FollowBesideResponse)(nil),   // 23: holdfast.v1.FollowBesideResponse
+	(*FollowLease)(nil),            // 24: holdfast.v1.FollowLease
+	(*FollowUser)(nil),             // 25: holdfast.v1.FollowUser
+	(*FollowRole)(nil),             // 26: holdfast.v1.FollowRole
+	(*FollowPermission)(nil),       // 27: holdfast.v1.FollowPermission
+	(*FollowUsersRequest)(nil),     // 28: holdfast.v1.FollowUsersRequest
+	(*FollowUsersResponse)(nil),    // 29: holdfast.v1.FollowUsersResponse
+	(*FollowAuthorRequest)(nil),    // 30: holdfast.v1.FollowAuthorRequest
+	(*FollowAuthorResponse)(nil),   // 31: holdfast.v1.FollowAuthorResponse
+	(*ResponseHeader)(nil),         // 32: holdfast.v1.ResponseHeader
 }
 var file_internal_holdfastpb_follow_proto_depIdxs = []int32{
-	31, // 0: holdfast.v1.FollowStateResponse.header:type_name -> holdfast.v1.ResponseHeader
+	32, // 0: holdfast.v1.FollowStateResponse.header:type_name -> holdfast.v1.ResponseHeader
 	4,  // 1: holdfast.v1.FollowStateResponse.proof:type_name -> holdfast.v1.FollowProof
 	3,  // 2: holdfast.v1.FollowStateResponse.stragglers:type_name -> holdfast.v1.FollowStraggler
 	2,  // 3: holdfast.v1.FollowStateResponse.way_back:type_name -> holdfast.v1.FollowWayBack
-	31, // 4: holdfast.v1.FollowVerifyResponse.header:type_name -> holdfast.v1.ResponseHeader
+	32, // 4: holdfast.v1.FollowVerifyResponse.header:type_name -> holdfast.v1.ResponseHeader
 	4,  // 5: holdfast.v1.FollowVerifyResponse.proof:type_name -> holdfast.v1.FollowProof
-	31, // 6: holdfast.v1.FollowCheckResponse.header:type_name -> holdfast.v1.ResponseHeader
-	31, // 7: holdfast.v1.FollowCutOverResponse.header:type_name -> holdfast.v1.ResponseHeader
-	4,  // 8: holdfast.v1.FollowCutOverResponse.proof:type_name -> holdfast.v1.FollowProof
-	31, // 9: holdfast.v1.FollowUnfenceResponse.header:type_name -> holdfast.v1.ResponseHeader
-	31, // 10: holdfast.v1.FollowEndResponse.header:type_name -> holdfast.v1.ResponseHeader
-	31, // 11: holdfast.v1.FollowHoldResponse.header:type_name -> holdfast.v1.ResponseHeader
-	31, // 12: holdfast.v1.FollowHandOverResponse.header:type_name -> holdfast.v1.ResponseHeader
-	31, // 13: holdfast.v1.FollowReleaseResponse.header:type_name -> holdfast.v1.ResponseHeader
-	3,  // 14: holdfast.v1.FollowBesideRequest.stragglers:type_name -> holdfast.v1.FollowStraggler
-	31, // 15: holdfast.v1.FollowBesideResponse.header:type_name -> holdfast.v1.ResponseHeader
-	23, // 16: holdfast.v1.FollowBesideResponse.leases:type_name -> holdfast.v1.FollowLease
-	24, // 17: holdfast.v1.FollowBesideResponse.users:type_name -> holdfast.v1.FollowUser
-	25, // 18: holdfast.v1.FollowBesideResponse.roles:type_name -> holdfast.v1.FollowRole
-	26, // 19: holdfast.v1.FollowRole.permissions:type_name -> holdfast.v1.FollowPermission
-	23, // 20: holdfast.v1.FollowAuthorRequest.granted:type_name -> holdfast.v1.FollowLease
-	0,  // 21: holdfast.v1.Follow.State:input_type -> holdfast.v1.FollowStateRequest
-	5,  // 22: holdfast.v1.Follow.Verify:input_type -> holdfast.v1.FollowVerifyRequest
-	7,  // 23: holdfast.v1.Follow.Check:input_type -> holdfast.v1.FollowCheckRequest
-	9,  // 24: holdfast.v1.Follow.CutOver:input_type -> holdfast.v1.FollowCutOverRequest
-	11, // 25: holdfast.v1.Follow.Unfence:input_type -> holdfast.v1.FollowUnfenceRequest
-	13, // 26: holdfast.v1.Follow.End:input_type -> holdfast.v1.FollowEndRequest
-	15, // 27: holdfast.v1.Follow.Hold:input_type -> holdfast.v1.FollowHoldRequest
-	17, // 28: holdfast.v1.Follow.HandOver:input_type -> holdfast.v1.FollowHandOverRequest
-	19, // 29: holdfast.v1.Follow.Release:input_type -> holdfast.v1.FollowReleaseRequest
-	21, // 30: holdfast.v1.Follow.Beside:input_type -> holdfast.v1.FollowBesideRequest
-	1,  // 31: holdfast.v1.Follow.State:output_type -> holdfast.v1.FollowStateResponse
-	6,  // 32: holdfast.v1.Follow.Verify:output_type -> holdfast.v1.FollowVerifyResponse
-	8,  // 33: holdfast.v1.Follow.Check:output_type -> holdfast.v1.FollowCheckResponse
-	10, // 34: holdfast.v1.Follow.CutOver:output_type -> holdfast.v1.FollowCutOverResponse
-	12, // 35: holdfast.v1.Follow.Unfence:output_type -> holdfast.v1.FollowUnfenceResponse
-	14, // 36: holdfast.v1.Follow.End:output_type -> holdfast.v1.FollowEndResponse
-	16, // 37: holdfast.v1.Follow.Hold:output_type -> holdfast.v1.FollowHoldResponse
-	18, // 38: holdfast.v1.Follow.HandOver:output_type -> holdfast.v1.FollowHandOverResponse
-	20, // 39: holdfast.v1.Follow.Release:output_type -> holdfast.v1.FollowReleaseResponse
-	22, // 40: holdfast.v1.Follow.Beside:output_type -> holdfast.v1.FollowBesideResponse
-	31, // [31:41] is the sub-list for method output_type
-	21, // [21:31] is the sub-list for method input_type
-	21, // [21:21] is the sub-list for extension type_name
-	21, // [21:21] is the sub-list for extension extendee
-	0,  // [0:21] is the sub-list for field type_name
+	32, // 6: holdfast.v1.FollowCheckResponse.header:type_name -> holdfast.v1.ResponseHeader
+	9,  // 7: holdfast.v1.FollowCheckResponse.watchers:type_name -> holdfast.v1.FollowWatchers
+	32, // 8: holdfast.v1.FollowCutOverResponse.header:type_name -> holdfast.v1.ResponseHeader
+	4,  // 9: holdfast.v1.FollowCutOverResponse.proof:type_name -> holdfast.v1.FollowProof
+	32, // 10: holdfast.v1.FollowUnfenceResponse.header:type_name -> holdfast.v1.ResponseHeader
+	32, // 11: holdfast.v1.FollowEndResponse.header:type_name -> holdfast.v1.ResponseHeader
+	32, // 12: holdfast.v1.FollowHoldResponse.header:type_name -> holdfast.v1.ResponseHeader
+	32, // 13: holdfast.v1.FollowHandOverResponse.header:type_name -> holdfast.v1.ResponseHeader
+	32, // 14: holdfast.v1.FollowReleaseResponse.header:type_name -> holdfast.v1.ResponseHeader
+	3,  // 15: holdfast.v1.FollowBesideRequest.stragglers:type_name -> holdfast.v1.FollowStraggler
+	32, // 16: holdfast.v1.FollowBesideResponse.header:type_name -> holdfast.v1.ResponseHeader
+	24, // 17: holdfast.v1.FollowBesideResponse.leases:type_name -> holdfast.v1.FollowLease
+	25, // 18: holdfast.v1.FollowBesideResponse.users:type_name -> holdfast.v1.FollowUser
+	26, // 19: holdfast.v1.FollowBesideResponse.roles:type_name -> holdfast.v1.FollowRole
+	27, // 20: holdfast.v1.FollowRole.permissions:type_name -> holdfast.v1.FollowPermission
+	24, // 21: holdfast.v1.FollowAuthorRequest.granted:type_name -> holdfast.v1.FollowLease
+	0,  // 22: holdfast.v1.Follow.State:input_type -> holdfast.v1.FollowStateRequest
+	5,  // 23: holdfast.v1.Follow.Verify:input_type -> holdfast.v1.FollowVerifyRequest
+	7,  // 24: holdfast.v1.Follow.Check:input_type -> holdfast.v1.FollowCheckRequest
+	10, // 25: holdfast.v1.Follow.CutOver:input_type -> holdfast.v1.FollowCutOverRequest
+	12, // 26: holdfast.v1.Follow.Unfence:input_type -> holdfast.v1.FollowUnfenceRequest
+	14, // 27: holdfast.v1.Follow.End:input_type -> holdfast.v1.FollowEndRequest
+	16, // 28: holdfast.v1.Follow.Hold:input_type -> holdfast.v1.FollowHoldRequest
+	18, // 29: holdfast.v1.Follow.HandOver:input_type -> holdfast.v1.FollowHandOverRequest
+	20, // 30: holdfast.v1.Follow.Release:input_type -> holdfast.v1.FollowReleaseRequest
+	22, // 31: holdfast.v1.Follow.Beside:input_type -> holdfast.v1.FollowBesideRequest
+	1,  // 32: holdfast.v1.Follow.State:output_type -> holdfast.v1.FollowStateResponse
+	6,  // 33: holdfast.v1.Follow.Verify:output_type -> holdfast.v1.FollowVerifyResponse
+	8,  // 34: holdfast.v1.Follow.Check:output_type -> holdfast.v1.FollowCheckResponse
+	11, // 35: holdfast.v1.Follow.CutOver:output_type -> holdfast.v1.FollowCutOverResponse
+	13, // 36: holdfast.v1.Follow.Unfence:output_type -> holdfast.v1.FollowUnfenceResponse
+	15, // 37: holdfast.v1.Follow.End:output_type -> holdfast.v1.FollowEndResponse
+	17, // 38: holdfast.v1.Follow.Hold:output_type -> holdfast.v1.FollowHoldResponse
+	19, // 39: holdfast.v1.Follow.HandOver:output_type -> holdfast.v1.FollowHandOverResponse
+	21, // 40: holdfast.v1.Follow.Release:output_type -> holdfast.v1.FollowReleaseResponse
+	23, // 41: holdfast.v1.Follow.Beside:output_type -> holdfast.v1.FollowBesideResponse
+	32, // [32:42] is the sub-list for method output_type
+	22, // [22:32] is the sub-list for method input_type
+	22, // [22:22] is the sub-list for extension type_name
+	22, // [22:22] is the sub-list for extension extendee
+	0,  // [0:22] is the sub-list for field type_name
 }
 
 func init() { file_internal_holdfastpb_follow_proto_init() }
@@ -2210,7 +2297,7 @@ func file_internal_holdfastpb_follow_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_internal_holdfastpb_follow_proto_rawDesc), len(file_internal_holdfastpb_follow_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   31,
+			NumMessages:   32,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

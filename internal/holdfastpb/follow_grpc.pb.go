@@ -44,7 +44,7 @@ type FollowClient interface {
 	State(ctx context.Context, in *FollowStateRequest, opts ...grpc.CallOption) (*FollowStateResponse, error)
 	// Verify compares the hash of all keys with that of the source. It is for root only, as are all further methods.
 	Verify(ctx context.Context, in *FollowVerifyRequest, opts ...grpc.CallOption) (*FollowVerifyResponse, error)
-	// Check lists what would stop a cut-over.
+	// Check lists what would stop a cut-over, and counts the watchers of other clients at the source.
 	Check(ctx context.Context, in *FollowCheckRequest, opts ...grpc.CallOption) (*FollowCheckResponse, error)
 	// CutOver stops all writes at the source and makes this cluster accept them. If it cannot finish in time, it rolls
 	// back.
@@ -181,7 +181,7 @@ type FollowServer interface {
 	State(context.Context, *FollowStateRequest) (*FollowStateResponse, error)
 	// Verify compares the hash of all keys with that of the source. It is for root only, as are all further methods.
 	Verify(context.Context, *FollowVerifyRequest) (*FollowVerifyResponse, error)
-	// Check lists what would stop a cut-over.
+	// Check lists what would stop a cut-over, and counts the watchers of other clients at the source.
 	Check(context.Context, *FollowCheckRequest) (*FollowCheckResponse, error)
 	// CutOver stops all writes at the source and makes this cluster accept them. If it cannot finish in time, it rolls
 	// back.

@@ -41,6 +41,8 @@ If that takes longer than --max-hold, the source accepts writes again, and nothi
 check" finds a problem. It first compares the keys like "follow verify", unless they were equal within the last hour and the connection
 to the source has lasted or was checked since. --force skips both.
 
+If other clients still watch at the source, the command warns, and asks at a terminal. That never stops a script.
+
 If the source is lost, --source-is-lost takes over without it. Writes that have not arrived here are lost then. Revisions rise by
 1,000,000,000, because clients may have seen some that have not arrived. If the source comes back, its writes are stopped.`,
 		func(ctx context.Context, c holdfastpb.FollowClient, w io.Writer) (proto.Message, error) {
@@ -55,6 +57,13 @@ If the source is lost, --source-is-lost takes over without it. Writes that have 
 			}
 			return r, err
 		})
+	cutover.PreRunE = cmdline.Action(func(cmd *cobra.Command, args []string) error {
+		if force || lost || len(args) > 0 {
+			return nil
+		}
+		return confirmLeftBehind(f, cmd)
+	})
+	cmdline.AddYesFlag(cutover)
 	cmdline.DurationVar(cutover.Flags(), &hold, "max-hold", time.Second,
 		"longest time for which neither cluster accepts writes")
 	cutover.Flags().BoolVar(&force, "force", false, "start even if \"follow check\" finds a problem, and do not compare the keys")
@@ -93,18 +102,7 @@ It exits with 1 if the hashes differ. "holdfast verify --against" then shows the
 				fmt.Fprintf(w, "Equal to the source at revision %d: hash %08x.\n", r.Proof.Revision, r.Proof.Hash)
 				return r, nil
 			}),
-		followAction(f, "check", "Check what would block a cut-over", "Check what would block a cut-over. It changes nothing, and exits with 1 if it finds a problem.",
-			func(ctx context.Context, c holdfastpb.FollowClient, w io.Writer) (proto.Message, error) {
-				r, err := c.Check(ctx, &holdfastpb.FollowCheckRequest{})
-				if err != nil {
-					return nil, err
-				}
-				if len(r.Obstacles) > 0 {
-					return r, errors.New(strings.Join(r.Obstacles, "\n"))
-				}
-				fmt.Fprintln(w, "Nothing stops a cut-over.")
-				return r, nil
-			}),
+		checkCommand(f),
 		cutover,
 		followAction(f, "unfence", "Let the source accept writes again after an interrupted cut-over",
 			`Let the source accept writes again, after a cut-over that did not finish because members or the source failed. It is refused if this

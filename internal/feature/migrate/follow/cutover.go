@@ -48,8 +48,11 @@ const (
 // ErrObstacles means that a cut-over was not begun.
 var ErrObstacles = errors.New("the cut-over was not begun, and nothing has changed")
 
-// check serves the RPC Check: it lists the obstacles to a cut-over, and changes nothing.
-func (f *Follower) check(ctx context.Context, _ *holdfastpb.FollowCheckRequest) (*holdfastpb.FollowCheckResponse, error) {
+// check serves the RPC Check: it lists the obstacles to a cut-over and the watchers at the source, and changes nothing.
+func (f *Follower) check(ctx context.Context, q *holdfastpb.FollowCheckRequest) (*holdfastpb.FollowCheckResponse, error) {
+	if q.OnlyWatchers {
+		return &holdfastpb.FollowCheckResponse{Header: f.header(), Watchers: f.otherWatchers(ctx)}, nil
+	}
 	obstacles, err := f.obstacles(ctx)
 	if err != nil {
 		return nil, err
@@ -57,7 +60,7 @@ func (f *Follower) check(ctx context.Context, _ *holdfastpb.FollowCheckRequest) 
 	if proof := f.Node.Following().Proof; withdrawn(proof) {
 		obstacles = append(obstacles, fmt.Sprintf("The keys differed from those of the source at revision %d: run \"holdfast follow verify\".", proof.Revision))
 	}
-	return &holdfastpb.FollowCheckResponse{Header: f.header(), Obstacles: obstacles}, nil
+	return &holdfastpb.FollowCheckResponse{Header: f.header(), Obstacles: obstacles, Watchers: f.otherWatchers(ctx)}, nil
 }
 
 // obstacles returns, as sentences for the operator, what would stop this cluster from taking over the source's writes, or make

@@ -29,6 +29,7 @@ type Remote struct {
 	Conn          grpc.ClientConnInterface
 	token         atomic.Pointer[string]
 	endpointIndex int             // of the endpoint in the list
+	member        uint64          // its id
 	term          uint64          // of the source when the connection was made
 	open          context.Context // ends with Close
 	closed        context.CancelFunc
@@ -59,7 +60,7 @@ func (r *Remote) handshake(ctx context.Context) error {
 	if s.Leader == 0 {
 		return rpctypes.ErrNoLeader
 	}
-	r.Cluster = ident.ClusterID(s.Header.ClusterId)
+	r.Cluster, r.member = ident.ClusterID(s.Header.ClusterId), s.Header.MemberId
 	r.Leads, r.Version, r.term = s.Leader == s.Header.MemberId, s.Version, s.RaftTerm
 	return nil
 }

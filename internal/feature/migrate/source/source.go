@@ -55,7 +55,8 @@ type Source struct {
 	o   Options
 	tls *tlsconf.Builder
 
-	watches atomic.Int64 // how many a Stream has opened
+	watches   atomic.Int64           // how many a Stream has opened
+	following atomic.Pointer[Remote] // the connection of the last such watch, which lasts until that is closed
 
 	mu   sync.Mutex
 	next int         // the endpoint to try first

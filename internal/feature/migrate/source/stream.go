@@ -90,6 +90,7 @@ func (f *Stream) open(ctx context.Context) (err error) {
 		return err
 	}
 	f.source.watches.Add(1)
+	f.source.following.Store(r)
 	f.watch.Store(w)
 	return nil
 }
