@@ -12,7 +12,7 @@
 //	C3  A Config that Parse returns without an error has passed the checks of all rows and those
 //	    between rows.
 //	C4  The help of a setting without effect gives the reason.
-//	C5  Under the name etcd, every default is etcd's.
+//	C5  Under the name etcd, every default is etcd's, except those of --cors and --host-whitelist.
 //
 //	c, warnings, err := config.Parse("holdfast", os.Args[1:], os.Environ(), os.ReadFile)
 //	if errors.Is(err, config.ErrHelp) {

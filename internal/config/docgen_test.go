@@ -65,7 +65,8 @@ A setting takes its value from the first of these places that has one:
 2. the environment variable ` + "`HOLDFAST_…`" + `, in upper case and with underscores: ` + "`HOLDFAST_DATA_DIR`" + `
    for ` + "`--data-dir`" + `
 3. the environment variable ` + "`ETCD_…`" + `, for settings that etcd has: ` + "`ETCD_DATA_DIR`" + `
-4. the default. If the program is called etcd, every default is etcd's. Where the defaults differ,
+4. the default. If the program is called etcd, every default is etcd's, except those of ` + "`--cors`" + ` and
+   ` + "`--host-whitelist`" + `. Where the defaults differ,
    this page shows both.
 
 Unknown flags are refused. Unknown environment variables that begin with ` + "`HOLDFAST_` or `ETCD_`" + `

@@ -43,6 +43,7 @@ func TestDefaults(t *testing.T) {
 		"strict-reconfig-check": "true", "pre-vote": "true", "logger": "zap", "log-outputs": "stderr", "log-level": "info",
 		"log-format": "json", "warning-unary-request-duration": "300ms", "warning-apply-duration": "100ms",
 		"compaction-batch-limit": "1000", "compaction-sleep-interval": "0s", "max-learners": "1", "snapshot-catchup-entries": "5000", "unsafe-no-fsync": "false",
+		"cors": "", "host-whitelist": "", // etcd has *, which lets any web page in
 	} {
 		if got := etcd.Value(name); got != want {
 			t.Errorf("etcd: --%s is %q by default, want %q", name, got, want)

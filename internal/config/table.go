@@ -184,9 +184,9 @@ func (c *Config) securitySettings() []Setting {
 			help("Make a certificate for the client URLs, unless --cert-file is given. Clients can trust the file fixtures/client/cert.pem in the data directory."),
 		number(&c.SelfSignedCertValidity, "self-signed-cert-validity", "1").between(1, 100).
 			help("How many years a certificate made by --auto-tls or --peer-auto-tls is valid, or one for the client URLs made from --secret-file."),
-		textList(&c.CORS, "cors", "").asEtcd("*").
+		textList(&c.CORS, "cors", "").
 			help("The origins, such as https://example.com, whose web pages may call the member; * stands for all. Pages from other origins, or under a host name that the member does not know, cannot change data."),
-		textList(&c.HostWhitelist, "host-whitelist", "").asEtcd("*").
+		textList(&c.HostWhitelist, "host-whitelist", "").
 			help("The host names that HTTP requests without TLS may use. Nothing or * allows all. Web pages under a listed host may call the member, as may pages under the hosts at which it listens or that it advertises."),
 		text(&c.PeerCertFile, "peer-cert-file", "").
 			help("The certificate that other members see at https:// and unixs:// peer URLs, followed by any intermediate certificates (PEM)."),

@@ -1,20 +1,22 @@
 package e2e
 
 import (
+	"io"
 	"net/http"
 	"strings"
 	"testing"
 
+	"github.com/coder/websocket"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
 	"holdfast/internal/daemon"
+	"holdfast/internal/testkit/membertest"
 	"holdfast/internal/testkit/servertest"
 )
 
 // TestStrangersPage checks that a page of a foreign origin cannot use the certificate that the
-// browser presents, even though --cors=* allows its requests. This is the default under the name
-// etcd.
+// browser presents, even though --cors=* allows its requests.
 func TestStrangersPage(t *testing.T) {
 	t.Parallel()
 	w := newTLSFixture(t)
@@ -53,6 +55,54 @@ func TestStrangersPage(t *testing.T) {
 		_ = a.Body.Close()
 		if (a.StatusCode == http.StatusOK) != want {
 			t.Errorf("a page from %q writes as root: %s", origin, a.Status)
+		}
+	}
+}
+
+// Behind a load balancer's name, a program's WebSocket works with the defaults. A page under that name is refused,
+// because it may have made the name lead to the member.
+func TestWebSocketBehindLoadBalancer(t *testing.T) {
+	t.Parallel()
+	endpoint := membertest.StartOnDisk(t, settings()).ClientEndpoints()[0]
+	const browser = "Mozilla/5.0 (X11; Linux x86_64)"
+	for _, c := range []struct {
+		origin, agent string
+		accepted      bool
+	}{
+		{"", "", true},
+		{"http://lb.example:2379", "", true},
+		{"https://lb.example:2379", "Python/3.11", true}, // the load balancer ends TLS
+		{"http://lb.example:2379", browser, false},
+		{"http://other.example", browser, false},
+	} {
+		header := http.Header{"User-Agent": {c.agent}}
+		if c.origin != "" {
+			header.Set("Origin", c.origin)
+		}
+		options := &websocket.DialOptions{Host: "lb.example:2379", HTTPHeader: header}
+		socket, _, err := websocket.Dial(within(t), endpoint+"/v3/watch", options)
+		if err == nil {
+			_ = socket.CloseNow()
+		}
+		if (err == nil) != c.accepted {
+			t.Errorf("%+v: %v", c, err)
+		}
+	}
+}
+
+// No page that needs no login shows the command line.
+func TestCommandLineIsNotServed(t *testing.T) {
+	t.Parallel()
+	endpoint := servertest.Start(t, "--enable-pprof", "--initial-cluster-token=hidden-token").Endpoint()
+	for path, part := range map[string]string{"/debug/vars": `"memstats":{`, "/debug/pprof/cmdline": ""} {
+		response, err := http.Get(endpoint + path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		body, err := io.ReadAll(response.Body)
+		_ = response.Body.Close()
+		if err != nil || strings.Contains(string(body), "hidden-token") || !strings.Contains(string(body), part) {
+			t.Errorf("%s: %v, %.300s", path, err, body)
 		}
 	}
 }

@@ -362,8 +362,8 @@ func TestPorts(t *testing.T) {
 	}
 	for to, want := range map[string]int{
 		grpc + "/health": 421, web + "/health": 200, probes + "/health": 200, probes + "/metrics": 200, web + "/version": 200,
-		probes + "/version": 404, probes + "/v3/kv/put": 404, web + "/debug/pprof/cmdline": 200, web + "/debug/vars": 200,
-		probes + "/debug/pprof/cmdline": 404,
+		probes + "/version": 404, probes + "/v3/kv/put": 404, web + "/debug/pprof/symbol": 200, web + "/debug/vars": 200,
+		probes + "/debug/pprof/symbol": 404,
 	} {
 		if got := get(to); got != want {
 			t.Errorf("%s: %d, want %d", to, got, want)

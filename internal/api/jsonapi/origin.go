@@ -33,7 +33,8 @@ func NewOrigins(list, hosts []string) *Origins {
 }
 
 // Wrap returns a handler that answers the preflight requests (OPTIONS) of browsers. It passes a request to h if it has
-// no Origin header or an allowed one. At a host of the member's, it also passes requests of the member's own pages, and
+// no Origin header or an allowed one, or is a program's WebSocket.
+// At a host of the member's, it also passes requests of the member's own pages, and
 // requests that change nothing. It refuses all others.
 func (o *Origins) Wrap(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -52,7 +53,7 @@ func (o *Origins) Wrap(h http.Handler) http.Handler {
 		switch {
 		case r.Method == http.MethodOptions:
 			w.WriteHeader(http.StatusOK)
-		case origin == "" || allowed:
+		case origin == "" || allowed || isProgramsWebSocket(r, origin):
 			h.ServeHTTP(w, r)
 		case !o.IsOwnHost(r):
 			writeErrorBody(w, http.StatusForbidden, codes.PermissionDenied,
@@ -98,4 +99,14 @@ func isSameOrigin(r *http.Request, origin string) bool {
 		scheme = "https"
 	}
 	return u.Scheme == scheme && strings.EqualFold(u.Host, r.Host)
+}
+
+// isProgramsWebSocket reports whether a request is the WebSocket of a program that names the URL which it has dialled
+// as its Origin, as Python's websocket-client does. Behind a load balancer, the member does not know that host, so the
+// request looks like DNS rebinding. But every browser has "Mozilla/" in its User-Agent, and a page can neither change
+// the headers of a WebSocket nor put Upgrade into another request.
+func isProgramsWebSocket(r *http.Request, origin string) bool {
+	u, err := url.Parse(origin)
+	namesOwnURL := err == nil && u.Host != "" && strings.EqualFold(u.Host, r.Host)
+	return namesOwnURL && isUpgrade(r) && !strings.Contains(r.UserAgent(), "Mozilla/")
 }

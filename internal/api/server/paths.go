@@ -2,7 +2,6 @@ package server
 
 import (
 	"encoding/json"
-	"expvar"
 	"net/http"
 	"net/http/pprof"
 
@@ -17,10 +16,9 @@ func (s *Server) installPaths() {
 	}
 	mux := s.Ports.API
 	mux.HandleFunc("/version", getOnly(serveVersion))
-	mux.Handle("/debug/vars", expvar.Handler())
-	if s.o.Settings.EnablePprof {
+	mux.HandleFunc("/debug/vars", serveDebugVars)
+	if s.o.Settings.EnablePprof { // without pprof.Cmdline, as in serveDebugVars
 		mux.HandleFunc("/debug/pprof/", pprof.Index)
-		mux.HandleFunc("/debug/pprof/cmdline", pprof.Cmdline)
 		mux.HandleFunc("/debug/pprof/profile", pprof.Profile)
 		mux.HandleFunc("/debug/pprof/symbol", pprof.Symbol)
 		mux.HandleFunc("/debug/pprof/trace", pprof.Trace)

@@ -36,9 +36,8 @@ func (p *Proxy) Handler(self *clientv3.Client, debug bool) http.Handler {
 	for _, path := range []string{"/metrics", "/version"} {
 		mux.HandleFunc(path, func(w http.ResponseWriter, r *http.Request) { p.forwardPage(w, r, members, path) })
 	}
-	if debug {
+	if debug { // without pprof.Cmdline, because the command line may hold a password
 		mux.HandleFunc("/debug/pprof/", pprof.Index)
-		mux.HandleFunc("/debug/pprof/cmdline", pprof.Cmdline)
 		mux.HandleFunc("/debug/pprof/profile", pprof.Profile)
 		mux.HandleFunc("/debug/pprof/symbol", pprof.Symbol)
 		mux.HandleFunc("/debug/pprof/trace", pprof.Trace)
