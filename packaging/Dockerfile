@@ -2,7 +2,9 @@
 # sources:
 #
 #   docker build -f packaging/Dockerfile -t holdfast .
-#   docker run -p 2379:2379 -v holdfast:/data holdfast
+#   docker run -p 127.0.0.1:2379:2379 -v holdfast:/data holdfast
+#
+# That member admits everybody who reaches its port, so the port is published only on this machine.
 #
 # A release has the same image without its first stage: docker build -t holdfast dist/image
 #

@@ -18,6 +18,7 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
+	networkingv1 "k8s.io/api/networking/v1"
 	policyv1 "k8s.io/api/policy/v1"
 	"sigs.k8s.io/yaml"
 )
@@ -92,6 +93,8 @@ func decode(t *testing.T, files map[string]string) (o objects) {
 				into = &corev1.ConfigMap{}
 			case "PersistentVolumeClaim":
 				into = &corev1.PersistentVolumeClaim{}
+			case "NetworkPolicy":
+				into = &networkingv1.NetworkPolicy{}
 			case "PodDisruptionBudget":
 				into = &policyv1.PodDisruptionBudget{}
 			case "ServiceMonitor": // its type belongs to the Prometheus operator
@@ -130,6 +133,7 @@ podSecurityContext: {runAsUser: 1234}
 securityContext: {runAsGroup: 5678}
 service: {type: LoadBalancer, annotations: {balancer: internal}}
 tls: {clientCertificates: true, clients: [app]}
+networkPolicy: true
 storage: {className: fast}
 serviceMonitor: {enabled: true, labels: {release: prometheus}}
 backup: {enabled: true, className: slow, userSecret: backup-user}
@@ -153,10 +157,10 @@ func TestObjects(t *testing.T) {
 		values map[string]any
 		kinds  string
 	}{
-		"by default": {nil, "PodDisruptionBudget ConfigMap Service Service StatefulSet Secret ConfigMap"},
+		"by default": {nil, "PodDisruptionBudget ConfigMap Service Service StatefulSet Secret ConfigMap Secret Secret"},
 		"plain":      {plain, "ConfigMap Service Service StatefulSet"},
-		"everything": {parse(t, everything), "PersistentVolumeClaim CronJob PodDisruptionBudget ConfigMap PersistentVolumeClaim Job ServiceMonitor " +
-			"Service Service StatefulSet Secret ConfigMap Secret Secret"},
+		"everything": {parse(t, everything), "PersistentVolumeClaim CronJob PodDisruptionBudget ConfigMap NetworkPolicy PersistentVolumeClaim Job " +
+			"ServiceMonitor Service Service StatefulSet Secret ConfigMap Secret Secret"},
 	} {
 		files, err := render(c.values, nil)
 		if err != nil {
@@ -206,7 +210,7 @@ func TestValuesReachThePods(t *testing.T) {
 // with two volumes for it.
 func TestOneVolumeForEachClaim(t *testing.T) {
 	for _, extra := range []string{"history", "holdfast-backup", "files", "other"} {
-		files, err := render(parse(t, `{tls: {secret: own}, archive: {claim: history}, backup: {enabled: true}, restore: {from: a, claim: files},
+		files, err := render(parse(t, `{tls: {secret: own, clientCertificates: false}, archive: {claim: history}, backup: {enabled: true}, restore: {from: a, claim: files},
   extraVolumes: [{name: extra, persistentVolumeClaim: {claimName: `+extra+`, readOnly: true}}],
   extraVolumeMounts: [{name: extra, mountPath: /extra}]}`), nil)
 		if err != nil {
@@ -256,7 +260,7 @@ func TestValuesAreChecked(t *testing.T) {
 		`settings: {data-dir: /tmp}`:                                    "settings.data-dir cannot be set",
 		`settings: {force-new-cluster: "true"}`:                         "Use the value survivor",
 		`archive: {url: "s3://a", claim: b}`:                            "one archive",
-		`tls: {secret: own, clients: [app]}`:                            "your own authority",
+		`tls: {secret: own, clientCertificates: true, clients: [app]}`:  "your own authority",
 		`encryption: {plugin: {image: a}}`:                              "needs encryption.socket",
 		`encryption: {recoveryConfigMap: a}`:                            "needs a master key",
 		`{encryption: {secret: a}, resources: {limits: {memory: 6e8}}}`: "less than 256Mi",
@@ -264,7 +268,7 @@ func TestValuesAreChecked(t *testing.T) {
 	} {
 		parsed := parse(t, values)
 		if parsed["tls"] == nil {
-			parsed["tls"] = map[string]any{"secret": "own"} // making certificates takes long
+			parsed["tls"] = ownSecret() // making certificates takes long
 		}
 		if _, err := render(parsed, nil); err == nil || !strings.Contains(err.Error(), reason) {
 			t.Errorf("%s is not refused with %q: %v", values, reason, err)
@@ -305,19 +309,23 @@ const manifestHeader = `# Three members in Kubernetes, without TLS. Each has a s
 #   kubectl apply -f packaging/kubernetes/statefulset.yaml
 #   kubectl exec holdfast-0 -- holdfast endpoint status --cluster --write-out=table
 #
-# Clients use http://holdfast:2379. The chart in packaging/helm also has TLS and backups. This file
-# is made from it: cd packaging && go test -run TestManifestIsCurrent -rewrite
+# Clients use http://holdfast:2379. Every pod in the same namespace may read and delete all keys until
+# authentication is enabled. A NetworkPolicy keeps other pods out, if the network plugin supports
+# policies. To admit another namespace: kubectl label namespace NAME holdfast-client=true
+#
+# The chart in packaging/helm also has TLS and backups. This file is made from it:
+#   cd packaging && go test -run TestManifestIsCurrent -rewrite
 `
 
 // TestManifestIsCurrent: the manifest for kubectl is what the chart makes of an existing installation without TLS,
 // because kubectl applies it to those too. Nothing checks the members before restarts, so it makes none.
 func TestManifestIsCurrent(t *testing.T) {
-	files, err := render(parse(t, "{tls: {enabled: false}, updateStrategy: OnDelete}"), namespace{})
+	files, err := render(parse(t, "{tls: {enabled: false}, updateStrategy: OnDelete, networkPolicy: true}"), namespace{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	parts := []string{}
-	for _, name := range []string{"services.yaml", "members.yaml", "disruptionbudget.yaml", "statefulset.yaml"} {
+	for _, name := range strings.Fields("networkpolicy.yaml services.yaml members.yaml disruptionbudget.yaml statefulset.yaml") {
 		parts = append(parts, strings.TrimSpace(files[name])+"\n")
 	}
 	want := manifestHeader + strings.Join(parts, "---\n")

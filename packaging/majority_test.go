@@ -26,7 +26,7 @@ func (n namespace) GetClientFor(apiVersion, kind string) (dynamic.NamespaceableR
 // installed returns the namespace of a cluster. A bit of ready is set for each pod that is ready.
 func installed(t *testing.T, members int, ready uint) namespace {
 	t.Helper()
-	files, err := render(map[string]any{"replicas": members, "tls": map[string]any{"secret": "own"}}, nil)
+	files, err := render(map[string]any{"replicas": members, "tls": ownSecret()}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -71,7 +71,7 @@ func TestMajority(t *testing.T) {
 			n := installed(t, members, ready)
 			for replicas := 1; replicas <= min(members+1, 7); replicas++ {
 				for tag, restarts := range map[string]bool{"latest": false, "2": true} {
-					_, err := render(map[string]any{"replicas": replicas, "image": map[string]any{"tag": tag}, "tls": map[string]any{"secret": "own"}}, n)
+					_, err := render(map[string]any{"replicas": replicas, "image": map[string]any{"tag": tag}, "tls": ownSecret()}, n)
 					if want := losesMajority(members, replicas, ready, restarts); (err != nil) != want || want && !strings.Contains(err.Error(), "would lose the majority") {
 						t.Errorf("from %d members (ready %0*b) to %d, restarts %t: %v; want a refusal: %t", members, members, ready, replicas, restarts, err, want)
 					}

@@ -12,8 +12,11 @@ import (
 // own returns values with a Secret of the user's own, because making certificates takes long.
 func own(t *testing.T, values string) map[string]any {
 	t.Helper()
-	return parse(t, "tls: {secret: own}\n"+values)
+	return parse(t, "tls: {secret: own, clientCertificates: true}\n"+values)
 }
+
+// ownSecret returns the value tls of own.
+func ownSecret() map[string]any { return map[string]any{"secret": "own", "clientCertificates": true} }
 
 // holding returns a namespace with the objects of some YAML documents.
 func holding(t *testing.T, documents ...string) (n namespace) {
@@ -85,7 +88,7 @@ func TestEmptyValues(t *testing.T) {
 	n := installed(t, 3, 0b111)
 	for _, values := range []string{"storage: {className: }", "backup: {enabled: true, className: , resources: }", "{encryption: {secret: a}, resources: {limits: }}"} {
 		parsed := parse(t, values)
-		parsed["tls"] = map[string]any{"secret": "own"}
+		parsed["tls"] = ownSecret()
 		if _, err := render(parsed, n); err != nil {
 			t.Errorf("%s: %v", values, err)
 		}

@@ -30,10 +30,12 @@ tls:
   # An existing Secret with ca.crt, tls.crt and tls.key, as cert-manager makes it. Without it the
   # first installation makes one, RELEASE-tls, which upgrades keep.
   secret: ""
-  # Whether clients need a certificate too.
-  clientCertificates: false
-  # Names of clients. Each gets a certificate in the Secret RELEASE-client-NAME.
-  clients: []
+  # Whether clients need a certificate too. With false, every pod may do everything until authentication is enabled.
+  # Empty means true for a new release, and no change for an installed one. A new release with tls.secret must give it.
+  clientCertificates:
+  # Names of clients. Each gets a certificate in the Secret RELEASE-client-NAME. Empty means [app] if clients need a
+  # certificate that the chart makes, and [] means none.
+  clients:
 # With existing, members never found a new cluster, not even when all their volumes are empty. Without
 # TLS, a pod with an empty volume also needs it to join.
 clusterState: new
@@ -50,6 +52,10 @@ resources: {}
 service:
   type: ClusterIP
   annotations: {}
+
+# Admits only clients from this namespace, and from namespaces with the label RELEASE-client=true. Only members reach
+# the peer port. Set it if tls.enabled is false.
+networkPolicy: false
 
 # Lets one member at a time be evicted, and none of two.
 disruptionBudget: true

@@ -207,7 +207,7 @@ func TestKMSPlugin(t *testing.T) {
 // TestClientCertificates: issued certificates work at the client port only, until they are withdrawn. Backups go on.
 func TestClientCertificates(t *testing.T) {
 	s := newSite(t)
-	s.sh(install)
+	s.sh(install + "--set tls.clientCertificates=false") // as a release of an earlier chart
 	s.healthy(3)
 	s.rolls(3, func() { s.follow("Client certificates") })
 	read := func(secret string) error {

@@ -50,9 +50,12 @@ func (s *site) eviction(pod string) string {
 func (s *site) besideClient(maxPause string, change func()) {
 	s.t.Helper()
 	host := "holdfast." + s.namespace + ".svc"
-	s.sh(`kubectl get configmap holdfast-ca -o 'jsonpath={.data.ca\.crt}' >ca.crt
+	s.sh(`for file in ca.crt tls.crt tls.key; do
+			kubectl get secret holdfast-client-app -o "jsonpath={.data.${file/./\\.}}" | base64 -d >$file
+		done
 		grep -q ` + host + ` /etc/hosts || echo "$(kubectl get service holdfast -o 'jsonpath={.spec.clusterIP}') ` + host + `" >>/etc/hosts`)
-	client := exec.CommandContext(s.t.Context(), "ledger", "-cacert="+s.dir+"/ca.crt", "-max-pause="+maxPause, "https://"+host+":2379")
+	client := exec.CommandContext(s.t.Context(), "ledger", "-cacert="+s.dir+"/ca.crt", "-cert="+s.dir+"/tls.crt",
+		"-key="+s.dir+"/tls.key", "-max-pause="+maxPause, "https://"+host+":2379")
 	var log strings.Builder
 	client.Stderr = &log
 	pipe, err := client.StdoutPipe()

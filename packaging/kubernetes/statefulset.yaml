@@ -4,8 +4,36 @@
 #   kubectl apply -f packaging/kubernetes/statefulset.yaml
 #   kubectl exec holdfast-0 -- holdfast endpoint status --cluster --write-out=table
 #
-# Clients use http://holdfast:2379. The chart in packaging/helm also has TLS and backups. This file
-# is made from it: cd packaging && go test -run TestManifestIsCurrent -rewrite
+# Clients use http://holdfast:2379. Every pod in the same namespace may read and delete all keys until
+# authentication is enabled. A NetworkPolicy keeps other pods out, if the network plugin supports
+# policies. To admit another namespace: kubectl label namespace NAME holdfast-client=true
+#
+# The chart in packaging/helm also has TLS and backups. This file is made from it:
+#   cd packaging && go test -run TestManifestIsCurrent -rewrite
+# Kubernetes enforces this only if its network plugin supports policies.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: "holdfast"
+  labels: {"app":"holdfast","app.kubernetes.io/instance":"holdfast","app.kubernetes.io/name":"holdfast"}
+spec:
+  podSelector:
+    matchLabels: {app: "holdfast"}
+  policyTypes: [Ingress]
+  ingress:
+    # Clients: the pods of this namespace, and of each namespace with this label.
+    - ports: [{port: 2379}]
+      from:
+        - podSelector: {}
+        - namespaceSelector:
+            matchLabels: {holdfast-client: "true"}
+    - ports: [{port: 2380}]
+      from:
+        - podSelector:
+            matchLabels: {app: "holdfast"}
+    # Probes and metrics. This port serves no keys.
+    - ports: [{port: 2381}]
+---
 apiVersion: v1
 kind: Service
 metadata:

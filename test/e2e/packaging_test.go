@@ -151,8 +151,8 @@ func TestUnit(t *testing.T) {
 		environment = append(environment, m[1])
 	}
 	c, warnings, err := config.Parse("holdfast", nil, environment, nil)
-	if err != nil || len(warnings) > 0 || c.CheckBootstrap() != nil || len(offered) == 0 {
-		t.Errorf("the settings of packaging/nfpm/default: %v, %v, %v", err, warnings, c.CheckBootstrap())
+	if err != nil || len(warnings) > 0 || c.Value("peers") == "" || c.Value("secret-file") == "" {
+		t.Errorf("the settings of packaging/nfpm/default must be valid, with peers and a secret: %v, %v", err, warnings)
 	}
 	if !regexp.MustCompile(`(?m)^RestrictAddressFamilies=.*\bAF_NETLINK\b`).Match(text) {
 		t.Error("the unit forbids netlink sockets, without which the certificate of --auto-tls lacks the machine's addresses")

@@ -78,3 +78,9 @@ resources: {requests: {storage: {{ .Values.storage.size }}}}
 {{- if not (hasKey $units $unit) }}{{ fail (printf "%v is not a size such as 512Mi or 8Gi." .) }}{{ end }}
 {{- mulf (trimSuffix $unit (toString .)) (get $units $unit) | ceil | int64 }}
 {{- end -}}
+
+{{- /* Not empty if the values say which certificates are those of members. A member refuses a second rule for that. */ -}}
+{{- define "holdfast.allowsPeerNames" }}
+{{- range list "peer-cert-allowed-cn" "peer-cert-allowed-hostname" }}{{ if hasKey $.Values.settings . }}true{{ end }}{{ end }}
+{{- range .Values.extraEnv }}{{ if regexMatch "^(HOLDFAST|ETCD)_PEER_CERT_ALLOWED_(CN|HOSTNAME)$" .name }}true{{ end }}{{ end }}
+{{- end -}}

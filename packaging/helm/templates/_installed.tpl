@@ -15,7 +15,8 @@ Every template begins with this one. It sets .Installed to what the namespace ha
 Tools that only render the chart see no namespace, so for them every installation is new.
 
 It also sets .Listed: whether the members follow a list of peers, which needs certificates. And it sets .Name,
-with which the names of all objects begin.
+with which the names of all objects begin. .ClientCertificates and .Clients are the values tls.clientCertificates and
+tls.clients with their defaults.
 */ -}}
 {{- define "holdfast.load" }}
 {{- if not (hasKey . "Installed") }}
@@ -67,5 +68,30 @@ with which the names of all objects begin.
 
 {{- $_ = set . "Installed" (dict "set" $set "pod" $pod "pods" $pods "ready" $ready "claims" $claims "replicas" (int $replicas)
   "voters" (int $voters) "until" $until "scheme" $scheme "modern" $modern) }}
+
+{{- $_ = set . "ClientCertificates" (eq "true" (include "holdfast.clientCertificates" (list . $record))) }}
+{{- $clients := .Values.tls.clients }}
+{{- if and (not (kindIs "slice" $clients)) .ClientCertificates (not .Values.tls.secret) }}{{ $clients = list "app" }}{{ end }}
+{{- $_ = set . "Clients" ($clients | default list) }}
+{{- end }}
+{{- end -}}
+
+{{- /*
+Whether clients need a certificate, as true or false. The argument is a list of the root and the annotations of
+members.yaml. Without the value, a cluster keeps what it has: a change would lock its clients out, or let anybody in.
+*/ -}}
+{{- define "holdfast.clientCertificates" }}
+{{- $recorded := get (last .) "holdfast/client-certificates" }}
+{{- $ranBefore := or (last .) (first .).Installed.claims (first .).Release.IsUpgrade }}
+{{- with first . }}
+{{- if not .Values.tls.enabled }}false
+{{- else if kindIs "bool" .Values.tls.clientCertificates }}{{ .Values.tls.clientCertificates }}
+{{- else if .Installed.pod }}{{ contains (quote "--client-cert-auth") (toJson .Installed.pod) }}
+{{- else if $recorded }}{{ $recorded }}
+{{- else if or .Values.tls.secret (and $ranBefore (lookup "v1" "Secret" .Release.Namespace (printf "%s-clients-ca" .Name))) }}
+{{- fail "Set tls.clientCertificates, because the chart cannot tell whether this cluster has clients without a certificate. Choose true for a new cluster. An existing cluster that has never had this value runs with false, which lets every pod in until authentication is enabled." }}
+{{- /* Earlier charts left no record, but kept that Secret if clients needed a certificate. */}}
+{{- else }}{{ not $ranBefore }}
+{{- end }}
 {{- end }}
 {{- end -}}

@@ -4,7 +4,7 @@
 {{- $scheme := include "holdfast.scheme" . }}
 {{- $encrypted := include "holdfast.keys" . }}
 {{- $scratch := .Values.encryption.scratchSize }}
-{{- $issues := and .Values.tls.enabled .Values.tls.clientCertificates (not .Values.tls.secret) }}
+{{- $issues := and .ClientCertificates (not .Values.tls.secret) }}
 {{- $own := dict "app" .Name "app.kubernetes.io/name" "holdfast" "app.kubernetes.io/instance" .Release.Name }}
 {{- include "holdfast.podMetadata" (list . $own) }}
 spec:
@@ -86,7 +86,7 @@ spec:
         {{- if .Values.tls.enabled }}
         - --cert-file=/tls/tls.crt
         - --key-file=/tls/tls.key
-        {{- if .Values.tls.clientCertificates }}
+        {{- if .ClientCertificates }}
         - --client-cert-auth
         - --trusted-ca-file={{ if $issues }}/clients/trusted.crt{{ else }}/tls/ca.crt{{ end }}
         {{- end }}
@@ -96,6 +96,11 @@ spec:
         - --peer-trusted-ca-file=/tls/ca.crt
         # A pod's address has no name in the certificate, and not always one in the DNS.
         - --peer-skip-client-san-verification
+        {{- if and .Values.tls.secret .Listed (not (include "holdfast.allowsPeerNames" .)) }}
+        # The CA may also sign the certificates of clients, which must not pass for members. All pods have one
+        # certificate, so each is valid for this name.
+        - --peer-cert-allowed-hostname={{ .Name }}-0.{{ $members }}
+        {{- end }}
         {{- end }}
         {{- if and .Installed.modern (not (hasKey .Values.settings "auto-compaction-retention")) (ne (get .Values.settings "auto-compaction-mode") "revision") }}
         - --auto-compaction-retention=1h

@@ -72,7 +72,7 @@ securityContext:
 {{- define "holdfast.clientEnv" }}
 {{- if .Values.tls.enabled }}
 - {name: HOLDFASTCTL_CACERT, value: /tls/ca.crt}
-{{- if .Values.tls.clientCertificates }}
+{{- if .ClientCertificates }}
 - {name: HOLDFASTCTL_CERT, value: /tls/tls.crt}
 - {name: HOLDFASTCTL_KEY, value: /tls/tls.key}
 {{- end }}

@@ -6,6 +6,7 @@
 {{- /* What _installed.tpl reads at the next change. A restore and a survivor leave one member. */}}
 {{- $record := dict "helm.sh/resource-policy" "keep" "holdfast/scheme" (include "holdfast.scheme" .) }}
 {{- $_ := set $record "holdfast/defaults" (ternary "2" "1" .Installed.modern) }}
+{{- if .Values.tls.enabled }}{{ $_ = set $record "holdfast/client-certificates" (toString .ClientCertificates) }}{{ end }}
 {{- $_ = set $record "holdfast/replicas" (toString $replicas) }}
 {{- if or .Values.restore.from .Values.survivor }}
 {{- $_ = set $record "holdfast/replicas" "1" }}

@@ -34,7 +34,7 @@ kind: ConfigMap
 data:
   ca.crt: {{ b64dec $trust | quote }}
 
-{{- if or .Values.tls.clientCertificates .Values.tls.clients }}
+{{- if or .ClientCertificates .Clients }}
 {{- $name = printf "%s-clients-ca" .Name }}
 {{- $issuer := dict }}
 {{- with lookup "v1" "Secret" .Release.Namespace $name }}
@@ -53,7 +53,7 @@ data:
   tls.crt: {{ b64enc $issuer.Cert }}
   tls.key: {{ b64enc $issuer.Key }}
   trusted.crt: {{ printf "%s\n%s" (b64dec $trust | trim) $issuer.Cert | b64enc }}
-{{- range $client := .Values.tls.clients }}
+{{- range $client := .Clients }}
 {{- $name = printf "%s-client-%s" $.Name $client }}
 {{- $digest := sha256sum $issuer.Cert | trunc 16 }}
 {{- $secret := lookup "v1" "Secret" $.Release.Namespace $name }}
