@@ -10,7 +10,8 @@ import (
 func TestClientCertificates(t *testing.T) {
 	const (
 		asks      = "Set tls.clientCertificates"
-		oldRecord = `{apiVersion: v1, kind: ConfigMap, metadata: {name: holdfast-members, annotations: {holdfast/scheme: https}}}`
+		oldRecord = `{apiVersion: v1, kind: ConfigMap, metadata: {name: holdfast-members,
+  annotations: {holdfast/scheme: https}}}`
 		clientsCA = `{apiVersion: v1, kind: Secret, metadata: {name: holdfast-clients-ca}}`
 		secret    = "tls: {secret: own}\n"
 		restore   = "restore: {from: a}\n"
@@ -35,7 +36,8 @@ func TestClientCertificates(t *testing.T) {
 		{"a new release beside the record of a deleted one", "", true, []string{record("false")}, "true"},
 		{"an upgrade of an open release", secret, false, []string{set("false"), oldRecord}, "false"},
 		{"an upgrade without the values", secret, false, []string{set("true"), oldRecord}, "true"},
-		{"an upgrade that opens", "tls: {secret: own, clientCertificates: false}", false, []string{set("true")}, "false"},
+		{"an upgrade that opens", "tls: {secret: own, clientCertificates: false}", false, []string{set("true")},
+			"false"},
 		{"a restore of an open release", secret + restore, true, []string{record("false")}, "false"},
 		{"a restore of a closed release", secret + restore, true, []string{record("true")}, "true"},
 		{"an installation over volumes", secret, true, []string{record("true"), claim(0)}, "true"},
@@ -53,7 +55,8 @@ func TestClientCertificates(t *testing.T) {
 		requires := strings.Contains(files["statefulset.yaml"], "- --client-cert-auth\n")
 		isRecorded := strings.Contains(files["members.yaml"], `"holdfast/client-certificates":"`+c.want+`"`)
 		if requires != (c.want == "true") || !isRecorded {
-			t.Errorf("%s requires certificates: %t, want %s. It records:\n%s", c.what, requires, c.want, files["members.yaml"])
+			t.Errorf("%s requires certificates: %t, want %s. It records:\n%s", c.what, requires, c.want,
+				files["members.yaml"])
 		}
 		if hasSecret := strings.Contains(files["tls.yaml"], `"holdfast-client-app"`); hasSecret != (c.values == "") ||
 			hasSecret != strings.Contains(files["NOTES.txt"], "secretName: holdfast-client-app}") {

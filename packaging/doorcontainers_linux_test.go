@@ -30,7 +30,8 @@ func containerAt(number int) string { return fmt.Sprintf("10.0.0.%d", number+1) 
 func container(address string, variables, args []string) string {
 	run := "mkdir -p /var/lib/data\nexec env " + quote(variables...) + " holdfast "
 	line := strings.ReplaceAll(quote(args...), "=/data/", "=/var/lib/data/")
-	identity := regexp.MustCompile(`'--(data-dir|name|initial-cluster|initial-cluster-token|initial-advertise-peer-urls)=[^']*'`)
+	identity := regexp.MustCompile(
+		`'--(data-dir|name|initial-cluster|initial-cluster-token|initial-advertise-peer-urls)=[^']*'`)
 	return script(address, "member", run+line) + script(address, "client", run+`"$@"`) +
 		script(address, "restore", restoreEarly+" "+strings.Join(identity.FindAllString(line, -1), " "))
 }
@@ -49,8 +50,8 @@ func hosts(names ...string) (commands string) {
 func publish(ports, members string) string {
 	parts := strings.Split("0.0.0.0:"+ports, ":")
 	host, port, target := parts[len(parts)-3], parts[len(parts)-2], parts[len(parts)-1]
-	return on(dockerHost, fmt.Sprintf(`command holdfast gateway start --listen-addr=%s:%s --endpoints=%s:%s --retry-delay=10ms \
-	>gateway.log 2>&1 </dev/null &
+	return on(dockerHost, fmt.Sprintf(`command holdfast gateway start --listen-addr=%s:%s --endpoints=%s:%s \
+	--retry-delay=10ms >gateway.log 2>&1 </dev/null &
 await sh -c 'ss -ltn | grep :%[2]s'`, host, port, containerAt(0), target)) +
 		fmt.Sprintf("members=%s outside=%s:%s inside=%s browser=%[2]s page_at=127.0.0.1:%[3]s\n",
 			quote(members), dockerHost, port, containerAt(0))
@@ -273,8 +274,9 @@ func kubeadm(t *testing.T) string {
 				args = append(args, own.Replace(arg))
 			}
 		}
-		commands += container(containerAt(i), variables, args) + on(containerAt(i), "mkdir -p "+pki+"\ncp /mnt/ca.crt "+pki+
-			"\nfor file in {server,peer}.{crt,key}; do cp /mnt/member.${file#*.} "+pki+"/$file; done")
+		commands += container(containerAt(i), variables, args) + on(containerAt(i),
+			"mkdir -p "+pki+"\ncp /mnt/ca.crt "+pki+
+				"\nfor file in {server,peer}.{crt,key}; do cp /mnt/member.${file#*.} "+pki+"/$file; done")
 	}
 	return commands + "start_members"
 }

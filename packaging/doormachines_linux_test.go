@@ -29,7 +29,8 @@ func services(addresses string) string {
 	for _, address := range strings.Fields(addresses) {
 		commands += script(address, "client", `exec holdfast "$@"`)
 	}
-	return commands + script(strings.Fields(addresses)[0], "restore", restoreEarly+" --data-dir=/var/lib/holdfast/member")
+	return commands + script(strings.Fields(addresses)[0], "restore",
+		restoreEarly+" --data-dir=/var/lib/holdfast/member")
 }
 
 func binaryNamed(command, dataDir string) func(*testing.T) string {
@@ -102,7 +103,8 @@ func migration(t *testing.T) string {
 
 // ownCA runs the manual's example at an address that others reach. A client's certificate must not open the peer port.
 func ownCA(t *testing.T) string {
-	text := strings.ReplaceAll(section(t, "operations/security.md#Your own certificate authority"), "127.0.0.1", firstMachine)
+	text := strings.ReplaceAll(section(t, "operations/security.md#Your own certificate authority"), "127.0.0.1",
+		firstMachine)
 	files := strings.ReplaceAll(find(t, `<!-- test: cd \$TOP; (.*) -->`, text), "; ", "\n")
 	return machines(firstMachine, "2379") + "page_at=$outside\n" + on(firstMachine, files) +
 		script(firstMachine, "member", "exec "+find(t, `(?s)\n(holdfast serve .*?[^\\])\n`, text)) +

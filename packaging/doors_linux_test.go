@@ -24,27 +24,36 @@ type door struct {
 // doors is the table of SECURITY.md. No foreign web page gets in through any of them.
 var doors = []door{
 	{"binary", "`holdfast serve`", "programs on the machine", "no", binaryNamed("holdfast serve", "default.holdfast")},
-	{"etcd", "the binary under the name `etcd`", "programs on the machine", "no", binaryNamed("$TOP/names/etcd", "default.etcd")},
+	{"etcd", "the binary under the name `etcd`", "programs on the machine", "no", binaryNamed("$TOP/names/etcd",
+		"default.etcd")},
 	{"package", "the package, without settings", "programs on the machine", "no", packageAlone},
 	{"template", "the package, with the cluster in `/etc/default/holdfast`", "certificates", "no", packageTemplate},
-	{"image", "the image, as the Dockerfile runs it", "programs on the machine", "neighbours", image("Dockerfile", false)},
-	{"container", "the image, as [the manual](docs/operations/install.md#other-ways) runs it", "programs on the machine",
+	{"image", "the image, as the Dockerfile runs it", "programs on the machine", "neighbours",
+		image("Dockerfile", false)},
+	{"container", "the image, as [the manual](docs/operations/install.md#other-ways) runs it",
+		"programs on the machine",
 		"neighbours", image("../docs/operations/install.md", false)},
 	{"secret", "the image with a secret", "programs in the container", "no", image("Dockerfile", true)},
 	{"etcd-image", "the image `--target etcd`", "programs in the container", "no", etcdImage},
 	{"compose", "`compose.yaml`", "programs on the machine", "neighbours", compose},
 	{"chart", "[the chart](docs/operations/helm.md)", "certificates", "no", chart(false)},
-	{"chart-secret", "the chart with `tls.secret` and `tls.clientCertificates=true`", "certificates", "no", chart(true)},
-	{"manifest", "[the plain manifest](docs/operations/helm.md#without-tls)", "pods of its namespace", "neighbours", manifest},
+	{"chart-secret", "the chart with `tls.secret` and `tls.clientCertificates=true`", "certificates", "no",
+		chart(true)},
+	{"manifest", "[the plain manifest](docs/operations/helm.md#without-tls)", "pods of its namespace",
+		"neighbours", manifest},
 	{"install", "[three machines](docs/operations/install.md#three-machines)", "certificates", "no",
 		recipe(threeMachines, "operations/install.md#Three machines")},
-	{"class", "[a class with one login](docs/operations/tenants.md#a-class-with-one-login)", "passwords and certificates", "no",
+	{"class", "[a class with one login](docs/operations/tenants.md#a-class-with-one-login)",
+		"passwords and certificates", "no",
 		recipe("10.0.0.9", "operations/tenants.md#A class with one login")},
 	{"students", "[a prefix for each student](docs/operations/tenants.md#a-prefix-for-each-student)",
 		"passwords and certificates", "no",
-		recipe(threeMachines, "operations/install.md#Three machines", "operations/tenants.md#A prefix for each student")},
-	{"own-ca", "[your own CA](docs/operations/security.md#your-own-certificate-authority)", "certificates", "no", ownCA},
-	{"migration", "[a migration](docs/migration.md#1-start-a-cluster-that-follows)", "passwords and certificates", "no", migration},
+		recipe(threeMachines, "operations/install.md#Three machines",
+			"operations/tenants.md#A prefix for each student")},
+	{"own-ca", "[your own CA](docs/operations/security.md#your-own-certificate-authority)", "certificates",
+		"no", ownCA},
+	{"migration", "[a migration](docs/migration.md#1-start-a-cluster-that-follows)",
+		"passwords and certificates", "no", migration},
 	{"kubeadm", "[kubeadm's static pod](examples/kubeadm/holdfast.yaml)", "certificates", "no", kubeadm},
 	{"anonymous", "a secret with `--allow-anonymous`", "everybody", "yes", anonymous},
 }
@@ -79,7 +88,8 @@ func TestDoors(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	forBusyMachine := []string{"HOLDFAST_BCRYPT_COST=4", "HOLDFASTCTL_DIAL_TIMEOUT=1m", "HOLDFASTCTL_COMMAND_TIMEOUT=1m"}
+	forBusyMachine := []string{"HOLDFAST_BCRYPT_COST=4", "HOLDFASTCTL_DIAL_TIMEOUT=1m",
+		"HOLDFASTCTL_COMMAND_TIMEOUT=1m"}
 	for _, d := range doors {
 		t.Run(d.name, func(t *testing.T) {
 			t.Parallel()

@@ -80,7 +80,8 @@ func TestRemovedTenantsStayOut(t *testing.T) {
 				}
 				_, err := service.Add(w.ctx, &addRequest{Name: name, Prefix: []byte(prefix)})
 				refusal := status.Convert(err)
-				if (refusal.Code() == codes.FailedPrecondition) != (want != "") || !strings.Contains(refusal.Message(), want) {
+				if (refusal.Code() == codes.FailedPrecondition) != (want != "") ||
+					!strings.Contains(refusal.Message(), want) {
 					t.Fatalf("step %d: %s at %q gets %v, want %q; present: %q, removed: %v",
 						step, name, prefix, err, want, present, removed)
 				}

@@ -20,9 +20,9 @@ import (
 
 func checkCommand(f *connect.Program) *cobra.Command {
 	return followAction(f, "check", "Check what would block a cut-over",
-		`Check what would block a cut-over, and whether other clients still watch at the source. It changes nothing, and exits
-with 1 if it finds a problem or such a client. It says so if it cannot count the watchers. It does not see clients that
-only read.`,
+		`Check what would block a cut-over, and whether other clients still watch at the source. It changes
+nothing, and exits with 1 if it finds a problem or such a client. It says so if it cannot count the watchers. It does
+not see clients that only read.`,
 		func(ctx context.Context, c holdfastpb.FollowClient, w io.Writer) (proto.Message, error) {
 			r, err := c.Check(ctx, &holdfastpb.FollowCheckRequest{})
 			if err != nil {
@@ -59,7 +59,8 @@ func describeWatchers(members []*holdfastpb.FollowWatchers) (found string, unkno
 			if m.Member != "" {
 				where += "'s member " + shell.Text(m.Member)
 			}
-			unknown = append(unknown, fmt.Sprintf("The watchers at %s cannot be counted: %s.", where, shell.Text(m.Error)))
+			unknown = append(unknown, fmt.Sprintf("The watchers at %s cannot be counted: %s.", where,
+				shell.Text(m.Error)))
 		} else if m.Count > 0 {
 			places = append(places, shell.Count(m.Count, "watcher")+" at "+shell.Text(m.Member))
 		}
