@@ -4,12 +4,13 @@ import (
 	"context"
 	"errors"
 
+	"holdfast/internal/cluster/tombstone"
 	"holdfast/internal/state/auth"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/machine"
 )
 
-// AddTombstone proposes the auth.Tombstone of the named user, if that is a tenant. Call it before the command that
+// AddTombstone proposes the tombstone of the named user, if that is a tenant. Call it before the command that
 // removes the tenant. A failure between the two then leaves a tenant with a tombstone, which does no harm, and never a
 // removed tenant without one. The reply has the state machine's refusal, if there is one.
 func (h *Host) AddTombstone(ctx context.Context, name string) (machine.Reply, error) {
@@ -26,7 +27,8 @@ func (s *Server) addTombstone(ctx context.Context, name string) (machine.Reply, 
 	if tenant == nil {
 		return machine.Reply{}, nil
 	}
-	c := command.AuthChange{Op: command.RoleAdd, Role: auth.Tombstone{Name: name, Prefix: tenant.Prefix}.Role()}
+	role := tombstone.Tombstone{Name: name, Prefix: tenant.Prefix}.Role()
+	c := command.AuthChange{Op: command.RoleAdd, Role: role}
 	reply, err := proposeReply(ctx, s, command.KindAuth, &c, command.AppendAuthChange(nil, &c))
 	if errors.Is(reply.Err, auth.ErrRoleExists) { // an earlier attempt has got this far
 		return machine.Reply{}, nil

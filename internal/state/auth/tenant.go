@@ -23,8 +23,6 @@ type Tenant struct {
 // Keys returns the keys under the prefix.
 func (t *Tenant) Keys() command.Interval { return command.PrefixInterval(t.Prefix) }
 
-func defaultPrefix(name string) []byte { return []byte("/" + name + "/") }
-
 // MaxTenants is the most tenants that a cluster may have.
 const MaxTenants = 10_000
 
@@ -133,7 +131,7 @@ func (s *Snapshot) planTenant(c *command.TenantChange) (*Tenant, Addition, error
 	}
 	t := &Tenant{Name: c.Name, Prefix: bytes.Clone(c.Prefix), Limits: c.Limits}
 	if len(t.Prefix) == 0 {
-		t.Prefix = defaultPrefix(t.Name)
+		t.Prefix = []byte("/" + t.Name + "/")
 	}
 	found := UserCreated
 	if s.users[t.Name] != nil {

@@ -18,6 +18,7 @@ import (
 	"holdfast/internal/api/server"
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/cluster/tenancy"
+	"holdfast/internal/cluster/tombstone"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/state/auth"
 	"holdfast/internal/state/command"
@@ -163,7 +164,7 @@ func (s *Service) checkReuse(ctx context.Context, c *command.TenantChange) error
 	if users.Tenant(c.Name) != nil {
 		return nil
 	}
-	return rpcerror.Status(auth.CheckReuse(users.Roles(), c.Name, c.Prefix))
+	return rpcerror.Status(tombstone.CheckReuse(users.Roles(), c.Name, c.Prefix))
 }
 
 // propose executes a change. The error is a gRPC status.

@@ -9,10 +9,10 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"holdfast/internal/cluster/tombstone"
 	"holdfast/internal/feature/recovery/backup"
 	"holdfast/internal/feature/recovery/restore"
 	"holdfast/internal/holdfastpb"
-	"holdfast/internal/state/auth"
 	"holdfast/internal/testkit/membertest"
 	"holdfast/internal/testkit/seed"
 )
@@ -43,26 +43,26 @@ func TestRemovedTenantsStayOut(t *testing.T) {
 			name, prefix := names[random.IntN(len(names))], prefixes[random.IntN(len(prefixes))]
 			service := services[random.IntN(len(services))]
 			own, exists := present[name]
-			tombstone := [2]string{name, own}
+			itself := [2]string{name, own}
 			switch choice := random.IntN(5); {
 			case exists && choice == 0:
 				w.must(service.Remove(w.ctx, &holdfastpb.TenantRemoveRequest{Name: name}))
-				removed[tombstone] = true
+				removed[itself] = true
 				delete(present, name)
 			case exists && choice == 1:
 				w.must(w.root.UserDelete(w.ctx, name))
 				w.must(w.root.RoleDelete(w.ctx, name))
-				removed[tombstone] = true
+				removed[itself] = true
 				delete(present, name)
-			case exists && choice == 2 && !removed[tombstone]: // a removal that was interrupted after its first command
-				w.must(w.root.RoleAdd(w.ctx, auth.Tombstone{Name: name, Prefix: []byte(own)}.Role()))
-				removed[tombstone] = true
+			case exists && choice == 2 && !removed[itself]: // a removal that was interrupted after its first command
+				w.must(w.root.RoleAdd(w.ctx, tombstone.Tombstone{Name: name, Prefix: []byte(own)}.Role()))
+				removed[itself] = true
 			case exists:
 				w.must(service.Add(w.ctx, &addRequest{Name: name, Prefix: []byte(own)}))
 			case choice < 2:
 				for _, prefix := range prefixes {
 					if removed[[2]string{name, prefix}] {
-						w.must(w.root.RoleDelete(w.ctx, auth.Tombstone{Name: name, Prefix: []byte(prefix)}.Role()))
+						w.must(w.root.RoleDelete(w.ctx, tombstone.Tombstone{Name: name, Prefix: []byte(prefix)}.Role()))
 						delete(removed, [2]string{name, prefix})
 					}
 				}

@@ -6,10 +6,10 @@ import (
 	"fmt"
 
 	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cluster/tombstone"
 	"holdfast/internal/feature/diagnose/logins"
 	"holdfast/internal/feature/diagnose/remedy"
 	"holdfast/internal/lib/shell"
-	"holdfast/internal/state/auth"
 )
 
 // This file has what "tenant add" says about who can log in afterwards.
@@ -17,7 +17,8 @@ import (
 // needsRemoval adds the advice to an error that only the removal of the tenant can end.
 func (a *adder) needsRemoval(name, prefix string, err error) error {
 	remove := shell.ToCluster(a.to.Flags, "tenant", "remove", name)
-	free := shell.ToCluster(a.to.Flags, "role", "delete", auth.Tombstone{Name: name, Prefix: []byte(prefix)}.Role())
+	role := tombstone.Tombstone{Name: name, Prefix: []byte(prefix)}.Role()
+	free := shell.ToCluster(a.to.Flags, "role", "delete", role)
 	hint := remedy.AddTenantAgain.Text(remedy.Shape{}, "{remove}", remove, "{free}", free)
 	return &cmdline.Error{Code: cmdline.ExitFailed, Err: err, Hint: hint}
 }
@@ -33,9 +34,10 @@ func (a *adder) checkReuse(names []string, prefixes map[string]string) error {
 		if _, isTenant := prefixes[name]; isTenant {
 			continue
 		}
-		if refusal, ok := errors.AsType[*auth.ReuseError](auth.CheckReuse(roles.Roles, name, []byte(a.prefix))); ok {
+		err := tombstone.CheckReuse(roles.Roles, name, []byte(a.prefix))
+		if refusal, ok := errors.AsType[*tombstone.ReuseError](err); ok {
 			free := shell.ToCluster(a.to.Flags, "role", "delete", refusal.Role)
-			return &cmdline.Error{Code: cmdline.ExitFailed, Err: fmt.Errorf("%s: %w; nothing was changed", name, refusal),
+			return &cmdline.Error{Code: cmdline.ExitFailed, Err: fmt.Errorf("%s: %w; nothing was changed", name, err),
 				Hint: remedy.ReuseTenant.Text(remedy.Shape{}, "{free}", free)}
 		}
 	}

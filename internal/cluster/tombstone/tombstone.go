@@ -1,41 +1,45 @@
-package auth
+// Package tombstone keeps later tenants from getting the name or the prefix of a removed one. The removed tenant's
+// certificates still have that name, and the history still has its values.
+//
+// A tombstone is stored as the name of an ordinary role without permissions. So one command makes it, and backups,
+// etcd's snapshots and older releases keep it. The state machine knows nothing of it.
+//
+// Use: a member proposes the role of a Tombstone before it removes a tenant, and calls CheckReuse before it adds one.
+package tombstone
 
 import (
 	"bytes"
 	"fmt"
 	"net/url"
 	"strings"
+
+	"holdfast/internal/state/auth"
 )
 
-// A Tombstone records the name and the prefix of a removed tenant, so that no later tenant gets them. The removed
-// tenant's certificates still have that name, and the history still has its values.
-//
-// It is stored as the name of an ordinary role without permissions. So one command makes it, and backups, etcd's
-// snapshots and older releases keep it. The state machine knows nothing of it: the member that proposes a change of a
-// tenant writes and checks tombstones.
+// A Tombstone is what stays of a removed tenant.
 type Tombstone struct {
 	Name   string
 	Prefix []byte
 }
 
-// tombstoneMark begins the name of each tombstone's role. The name of a tenant, and so of its role, has no colon.
-const tombstoneMark = "removed-tenant:"
+// mark begins the name of each tombstone's role. The name of a tenant, and so of its role, has no colon.
+const mark = "removed-tenant:"
 
 // Role returns the name of the role, such as removed-tenant:shop:/shop/. The prefix is escaped like the path of a URL,
 // because it can have any bytes, and the name of a role is text.
 func (t Tombstone) Role() string {
-	return tombstoneMark + t.Name + ":" + strings.ReplaceAll(url.PathEscape(string(t.Prefix)), "%2F", "/")
+	return mark + t.Name + ":" + strings.ReplaceAll(url.PathEscape(string(t.Prefix)), "%2F", "/")
 }
 
-// parseTombstone is the reverse of Role. It returns false for any other role.
-func parseTombstone(role string) (Tombstone, bool) {
-	rest, marked := strings.CutPrefix(role, tombstoneMark)
+// parse is the reverse of Role. It returns false for any other role.
+func parse(role string) (Tombstone, bool) {
+	rest, marked := strings.CutPrefix(role, mark)
 	name, escaped, _ := strings.Cut(rest, ":")
 	prefix, err := url.PathUnescape(escaped)
 	return Tombstone{Name: name, Prefix: []byte(prefix)}, marked && err == nil && prefix != ""
 }
 
-// ReuseError refuses a new tenant because of tombstones. It wraps ErrTenantRefused.
+// ReuseError refuses a new tenant because of tombstones. It wraps auth.ErrTenantRefused.
 type ReuseError struct {
 	Role   string // of the first tombstone
 	Others int    // the number of further tombstones that refuse the tenant
@@ -48,20 +52,20 @@ func (e *ReuseError) Error() string {
 		others = fmt.Sprintf(" (it is one of %d such roles in the way)", e.Others+1)
 	}
 	return fmt.Sprintf("%v: %s; the role %q records that%s; choose another name and prefix",
-		ErrTenantRefused, e.reason, e.Role, others)
+		auth.ErrTenantRefused, e.reason, e.Role, others)
 }
 
-func (e *ReuseError) Unwrap() error { return ErrTenantRefused }
+func (e *ReuseError) Unwrap() error { return auth.ErrTenantRefused }
 
 // CheckReuse returns a *ReuseError if one of roles is the tombstone of a tenant with this name, or with a prefix that
 // overlaps this one. An empty prefix is /name/. Existing tenants need no such check.
 func CheckReuse(roles []string, name string, prefix []byte) error {
 	if len(prefix) == 0 {
-		prefix = defaultPrefix(name)
+		prefix = []byte("/" + name + "/")
 	}
 	var refusal *ReuseError
 	for _, role := range roles {
-		removed, isTombstone := parseTombstone(role)
+		removed, isTombstone := parse(role)
 		overlaps := bytes.HasPrefix(prefix, removed.Prefix) || bytes.HasPrefix(removed.Prefix, prefix)
 		switch {
 		case !isTombstone || removed.Name != name && !overlaps:
