@@ -52,7 +52,9 @@ func mustRefuse(t *testing.T, when string, client *clientv3.Client) {
 			t.Fatal(err)
 		}
 		_, _ = stream.SendMsg(new(emptypb.Empty)), stream.CloseSend() // RecvMsg returns their errors
-		mustHave(t, when+", "+words[0], fmt.Sprint(stream.RecvMsg(new(emptypb.Empty))), namesTheSetting)
+		if err := stream.RecvMsg(new(emptypb.Empty)); !strings.Contains(fmt.Sprint(err), namesTheSetting) {
+			t.Fatalf("%s, %s: %v", when, words[0], err) // further calls would change the cluster, or wait
+		}
 		calls++
 	}
 	if calls < 50 {

@@ -54,3 +54,16 @@ func TestSecretsDiffer(t *testing.T) {
 		}
 	}
 }
+
+// Only a member that is open because of its earlier release is an error.
+func TestOpenDespiteSecret(t *testing.T) {
+	t.Parallel()
+	with := func(treatment string) []Finding {
+		return findingsFor(`holdfast_secret_anonymous_clients{treatment="` + treatment + `"} 1`)
+	}
+	expect(t, with("inherited"), "open-despite-secret", "The member at a has a secret, but lets anybody do everything, "+
+		"because its data directory is from an earlier release. The next replacement or restore closes it to clients "+
+		"without a certificate.")
+	absent(t, with("allowed"), "open-despite-secret")
+	absent(t, with("refused"), "open-despite-secret", "no-authentication")
+}
