@@ -315,6 +315,7 @@ const manifestHeader = `# Three members in Kubernetes, without TLS. Each has a s
 #
 # The chart in packaging/helm also has TLS and backups. This file is made from it:
 #   cd packaging && go test -run TestManifestIsCurrent -rewrite
+
 `
 
 // TestManifestIsCurrent: the manifest for kubectl is what the chart makes of an existing installation without TLS,

@@ -10,6 +10,7 @@
 #
 # The chart in packaging/helm also has TLS and backups. This file is made from it:
 #   cd packaging && go test -run TestManifestIsCurrent -rewrite
+
 # Kubernetes enforces this only if its network plugin supports policies.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
