@@ -78,7 +78,7 @@ func leaveSecrets(t *testing.T, c *clientv3.Client, seed uint64) *secrets {
 	return s
 }
 
-// backupOf returns the chunks of a full backup, which are those of a snapshot for another member.
+// backupOf returns the chunks of a full backup.
 func backupOf(t *testing.T, c *clientv3.Client) (chunks []byte) {
 	t.Helper()
 	stream, err := holdfastpb.NewClusterClient(c.ActiveConnection()).Backup(within(t), &holdfastpb.BackupRequest{})
@@ -167,9 +167,11 @@ func TestPurgeClusterIntegration(t *testing.T) {
 	c.Put(c.Client(leader), "first", "x")
 	seed := seed.Of(t)
 	s := leaveSecrets(t, c.Client(leader), seed)
-	if code, out := command(c.Members, "defrag"); code != 0 || len(s.holders(filesOf(t, leader.FS))) == 0 ||
-		len(s.holders(map[string][]byte{"": backupOf(t, c.Client(leader))})) == 0 {
+	if code, out := command(c.Members, "defrag"); code != 0 || len(s.holders(filesOf(t, leader.FS))) == 0 {
 		t.Fatalf("the test has left no secret, or a plain defrag has failed: %s", out)
+	}
+	if len(s.holders(map[string][]byte{"": backupOf(t, c.Client(leader))})) > 0 {
+		t.Error("a full backup has a deleted secret, although nothing can read it")
 	}
 
 	ledger := servertest.NewLedger(seed, 1, 10)
@@ -336,8 +338,8 @@ func testPurgeAlone(t *testing.T) {
 		t.Errorf("the purge says %v, %v", r, err)
 	}
 	s.mustBeGone(t, c, filesOf(t, fs))
-	// A packed row would not have the common text.
-	if n := bytes.Count(backupOf(t, c), []byte(commonText)); n != 40+16 {
-		t.Errorf("a backup has the common text %d times", n)
+	// A backup has a record of this name if its store has dictionaries.
+	if chunks := backupOf(t, c); bytes.Contains(chunks, []byte("dictionary")) || bytes.Count(chunks, []byte(commonText)) != 40+16 {
+		t.Errorf("the store has a dictionary, or a backup has the common text %d times", bytes.Count(chunks, []byte(commonText)))
 	}
 }

@@ -53,6 +53,8 @@ type BuilderOptions struct {
 	TableBytes uint64
 	// Partial is the data of earlier transfers in the directory; nil if the directory is new.
 	Partial *Partial
+	// Rewrite, if not nil, gets each record, and passes what the store should have of it to add.
+	Rewrite func(key, value []byte, add func(key, value []byte) error) error
 }
 
 // Builder creates a store from the chunks of a snapshot. It checks every chunk (Z4) and writes the records into sorted
@@ -166,6 +168,9 @@ func (b *Builder) record(key, value []byte) error {
 		return fmt.Errorf("%w: the key %x is out of order after %x", ErrChunk, key, b.last)
 	}
 	b.last = append(b.last[:0], key...)
+	if b.options.Rewrite != nil {
+		return b.options.Rewrite(key, value, b.add)
+	}
 	return b.add(key, value)
 }
 

@@ -22,6 +22,9 @@ func DictionaryKey(id uint64) []byte {
 	return append(b, 0)
 }
 
+// IsDictionary reports whether a key is that of a dictionary.
+func IsDictionary(key []byte) bool { return bytes.HasPrefix(key, dictionaryKeys) }
+
 // Dictionaries reads the compression dictionaries of a store, and registers them with package dictionary, so that
 // compressed values can be read. The key of each ends in its 8-byte id and a zero byte.
 func Dictionaries(r Reader) (all []*dictionary.Dict, err error) {

@@ -9,7 +9,6 @@ package backupsource
 import (
 	"context"
 	"errors"
-	"io"
 	"math/rand/v2"
 	"slices"
 
@@ -211,18 +210,37 @@ func (b *Backup) Send(ctx context.Context, emit func(chunk []byte) error) error 
 	if b.Since > 0 {
 		return b.sendChanges(ctx, emit)
 	}
-	for number := uint64(0); ; number++ {
-		chunk, err := b.source.Chunk(number)
-		if errors.Is(err, io.EOF) {
+	return b.sendAll(ctx, emit)
+}
+
+// sendAll sends a full backup. It has only what a client can read, and nothing that a restore deletes.
+func (b *Backup) sendAll(ctx context.Context, emit func(chunk []byte) error) error {
+	readable, err := mvcc.NewReadable(b.source.View())
+	if err != nil {
+		return err
+	}
+	w, err := snapshot.NewWriter(b.source.Header(), emit)
+	if err != nil {
+		return err
+	}
+	add := w.Add
+	filter := func(key, value []byte) error {
+		if store.ClassOf(key[0]) == store.ClassCluster || auth.IsToken(key) {
 			return nil
 		}
+		return readable.Filter(key, value, add)
+	}
+	// The source reads in steps, so that a slow client holds no iterator.
+	for records := new(snapshot.Reader); !records.Ended(); {
+		chunk, err := b.source.Chunk(records.Next())
 		if err != nil {
 			return err
 		}
-		if err := errors.Join(emit(chunk), ctx.Err()); err != nil {
+		if err := errors.Join(records.Read(chunk, filter), ctx.Err()); err != nil {
 			return err
 		}
 	}
+	return w.Finish()
 }
 
 // sendChanges sends an incremental backup: the applied record, all users, roles and leases, and the

@@ -53,6 +53,9 @@ func (b *storeBuilder) completeChain(chain backup.Chain, revision ident.Revision
 			return err
 		}
 	}
+	if err := errors.Join(b.packer.AddDictionaries(b.set), b.commit()); err != nil {
+		return err
+	}
 	if applied, err = b.db.Applied(); err != nil {
 		return err
 	}
@@ -73,7 +76,7 @@ func (b *storeBuilder) readFull(f *backup.File) error {
 			}
 			h := head.Header()
 			want := snapshot.Expected{ID: h.ID, Cluster: h.Cluster, Position: h.Position}
-			o := snapshot.BuilderOptions{CheckVersion: machine.RefuseNewer}
+			o := snapshot.BuilderOptions{CheckVersion: machine.RefuseNewer, Rewrite: b.packer.Pack}
 			builder = snapshot.NewBuilder(b.storeFS, b.storeDir, b.Identity, want, o)
 		}
 		b.done += int64(len(chunk)) / 4 // about its size in the compressed file
@@ -107,7 +110,7 @@ func (b *storeBuilder) applyIncremental(f *backup.File) error {
 			return fmt.Errorf("%w: it has the record %x of one member", backup.ErrDamaged, key)
 		}
 		b.done += int64(len(key)+len(value)) / 4
-		return b.set(key, value)
+		return b.packer.Pack(key, value, b.set)
 	})
 	b.done = before + f.Size
 	return errors.Join(err, b.commit())

@@ -22,6 +22,7 @@ import (
 	"holdfast/internal/state/auth"
 	"holdfast/internal/state/machine"
 	"holdfast/internal/state/member"
+	"holdfast/internal/state/mvcc"
 	"holdfast/internal/storage/datadir"
 	"holdfast/internal/storage/store"
 	"holdfast/internal/storage/wal"
@@ -46,6 +47,7 @@ type storeBuilder struct {
 
 	danglingLeases map[ident.LeaseID]bool // see revertKeys; nil if the keys are not reverted
 	baseRevision   ident.Revision         // from an archive: keys that were written later had their lease; otherwise 0
+	packer         mvcc.Packer            // for the rows of backups
 	progress       func(bytes, of int64)
 	done, total    int64 // bytes of the backup files
 }
