@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.uber.org/zap"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -39,9 +40,9 @@ type Copier struct {
 	lock    io.Closer
 
 	file    *etcdfile.Live  // nil until it is open
-	stale   bool            // the file cannot go on; it stays until a new copy replaces it
+	stale   ident.Revision  // of a file that cannot go on, or 0; see replace.go
 	cluster ident.ClusterID // that was asked last
-	begun   bool            // the file was current once in this run
+	begun   bool            // the cluster has answered in this run
 	proved  time.Time       // when the file was last compared with the cluster
 
 	mu     sync.Mutex
@@ -89,15 +90,15 @@ func (k *Copier) Run(ctx context.Context) (err error) {
 		switch {
 		case ctx.Err() != nil:
 			return nil
+		case source.NeedsCopy(err), errors.Is(err, errDiffers):
+			k.Logger.Warn("the file can no longer be updated; it needs a new copy", zap.Error(err))
+			k.giveUpFile()
 		case !k.begun, errors.Is(err, etcdfile.ErrTooLarge):
 			return err
-		case source.NeedsCopy(err), errors.Is(err, errDiffers):
-			k.Logger.Warn("the file can no longer be updated; replacing it with a new copy", zap.Error(err))
-			k.stale = true
 		default:
 			k.Logger.Warn("the file is not kept current at the moment; will retry", zap.Error(err), zap.Duration("after", pause))
 		}
-		k.updateStatus(func(s *Status) { s.Error = err.Error() })
+		k.updateStatus(func(s *Status) { s.Error, s.Ahead = err.Error(), errors.Is(err, errAhead) })
 		if time.Since(began) > time.Minute {
 			pause = leastPause
 		}
@@ -116,7 +117,7 @@ func (k *Copier) Run(ctx context.Context) (err error) {
 }
 
 func (k *Copier) open() (err error) {
-	if k.stale {
+	if k.stale > 0 {
 		return nil
 	}
 	k.file, err = etcdfile.OpenLive(k.File)
@@ -155,20 +156,24 @@ func (k *Copier) keep(ctx context.Context) error {
 	k.cluster = r.Cluster
 	// For a new copy the watch is opened first, so no compaction comes between the two.
 	var latest ident.Revision
+	var last []*mvccpb.Event
 	if k.file != nil {
-		latest, _ = k.file.Revision()
-	} else if latest, err = r.Revision(ctx); err != nil {
+		latest, last, err = k.file.LastChanges(source.LastChanges)
+	} else if latest, err = r.Revision(ctx); err == nil {
+		err = k.refuseOlder(latest)
+	}
+	if err != nil {
 		return err
 	}
 	spool := source.SpoolOptions{FS: vfs.Default, Dir: filepath.Join(k.scratch, "changes"), MinFree: minFree}
-	changes, err := source.OpenStream(ctx, k.Source, k.cluster, latest+1, nil, spool)
+	changes, err := source.OpenStream(ctx, k.Source, k.cluster, latest+1, last, spool)
 	if err != nil {
 		return err
 	}
 	defer changes.Close()
 	if k.file == nil {
 		k.Logger.Info("copying the cluster", zap.String("from", r.Endpoint), zap.Int64("revision", int64(latest)))
-		if err := k.copy(ctx, r); err != nil {
+		if err := k.copy(ctx, r, latest); err != nil {
 			return err
 		}
 	}
@@ -180,10 +185,13 @@ func (k *Copier) keep(ctx context.Context) error {
 const minFree = 64 << 20
 
 // copy replaces the file by a new snapshot of the cluster, and opens it. The old file stays until the new one is complete and
-// durable.
-func (k *Copier) copy(ctx context.Context, r *source.Remote) error {
-	err := k.withSnapshot(ctx, r, "snapshot", func(_ *etcdfile.File, path string) error {
+// durable. latest is the revision of the cluster.
+func (k *Copier) copy(ctx context.Context, r *source.Remote, latest ident.Revision) error {
+	err := k.withSnapshot(ctx, r, "snapshot", func(snapshot *etcdfile.File, path string) error {
 		if err := secure(path); err != nil {
+			return err
+		}
+		if err := k.setAsideUnlessContinued(ctx, snapshot, latest); err != nil {
 			return err
 		}
 		return errors.Join(os.Rename(path, k.File), directory.SyncDir(vfs.Default, filepath.Dir(k.File)))
@@ -194,7 +202,7 @@ func (k *Copier) copy(ctx context.Context, r *source.Remote) error {
 	if err != nil {
 		return err
 	}
-	k.stale, k.proved = false, time.Time{}
+	k.stale, k.proved = 0, time.Time{}
 	k.file, err = etcdfile.OpenLive(k.File)
 	return err
 }

@@ -33,7 +33,8 @@ type session struct {
 	changes *source.Stream
 	link    *source.Link
 	end     context.CancelCauseFunc
-	warned  atomic.Pointer[string] // the last failure that was logged
+	warned  atomic.Pointer[string]        // the last failure that was logged
+	checked atomic.Pointer[source.Remote] // the last connection that has passed checkHistory
 }
 
 // syncUntilError keeps the file equal to the cluster until the stream or the file fails. Calls that the cluster does
@@ -68,13 +69,45 @@ func (k *Copier) syncUntilError(ctx context.Context, changes *source.Stream) err
 
 // call asks a member. It logs a failure, unless that is the last one again.
 func (s *session) call(ctx context.Context, question source.Question) error {
-	err := s.link.Try(ctx, s.cluster, question)
+	err := s.link.Try(ctx, s.cluster, func(ctx context.Context, r *source.Remote) error {
+		if err := s.checkHistory(ctx, r); err != nil {
+			return err
+		}
+		return question(ctx, r)
+	})
 	if err != nil && ctx.Err() == nil {
 		if last := s.warned.Swap(new(err.Error())); last == nil || *last != err.Error() {
 			s.Logger.Warn("could not query the cluster; will retry", zap.Error(err))
 		}
 	}
 	return err
+}
+
+// checkHistory ends the session unless the member of a new connection continues the file. Otherwise its leases and users
+// would get into the file before the watch has noticed that it is of another history (A4).
+func (s *session) checkHistory(ctx context.Context, r *source.Remote) error {
+	if s.checked.Load() == r {
+		return nil
+	}
+	at, last, err := s.LastChanges(source.LastChanges)
+	if err != nil {
+		return s.fatal(err)
+	}
+	if err := r.HasHistory(ctx, at, last); source.NeedsCopy(err) {
+		return s.fatal(err)
+	} else if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	switch readable, err := r.Readable(ctx, at); {
+	case err != nil:
+		return err
+	case readable:
+		s.checked.Store(r)
+		return nil
+	}
+	return s.fatal(source.Broken("the cluster has compacted revision %d, at which the file is", at))
 }
 
 // fatal ends the session if err, an error of the file, is not nil. It returns err.

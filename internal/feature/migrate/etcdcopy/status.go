@@ -18,6 +18,7 @@ type Status struct {
 	Latest   ident.Revision // of the cluster, when it last answered
 	Lag      time.Duration  // for how long the cluster has had a revision that the file lacks
 	Error    string         // why the file is not kept current at the moment, or ""
+	Ahead    bool           // the file has a higher revision than the cluster, and stays as it is
 
 	Copied, ToCopy int64 // bytes of a snapshot that is on its way
 
@@ -50,7 +51,7 @@ func (k *Copier) recordLatest(latest ident.Revision) {
 		if at >= s.Latest || s.level.IsZero() {
 			s.level = time.Now()
 		}
-		s.Revision, s.Latest, s.Error = at, max(latest, at), ""
+		s.Revision, s.Latest, s.Error, s.Ahead = at, max(latest, at), "", false
 	})
 }
 
@@ -59,6 +60,8 @@ func (s Status) String() string {
 	switch {
 	case s.ToCopy > 0:
 		return fmt.Sprintf("copying the cluster: %d of %d MB", s.Copied/1e6, s.ToCopy/1e6)
+	case s.Ahead:
+		return s.Error
 	case s.Latest == 0:
 		return "connecting to the cluster"
 	}
@@ -91,7 +94,7 @@ func (k *Copier) Handler() http.Handler {
 	mux.Handle("/metrics", promhttp.HandlerFor(registry, promhttp.HandlerOpts{}))
 	mux.HandleFunc("/health", func(w http.ResponseWriter, _ *http.Request) {
 		s := k.Status()
-		if s.Latest == 0 || s.Lag > unhealthy {
+		if s.Latest == 0 || s.Ahead || s.Lag > unhealthy {
 			w.WriteHeader(http.StatusServiceUnavailable)
 		}
 		_, _ = fmt.Fprintln(w, s)

@@ -16,7 +16,7 @@ import (
 // LastChanges is how many changes are looked up before a watch opens.
 const LastChanges = 8
 
-// withChanges appends the events of revisions to last and keeps the newest LastChanges, for hasHistory.
+// withChanges appends the events of revisions to last and keeps the newest LastChanges, for HasHistory.
 func withChanges(last []*mvccpb.Event, revisions []Revision) []*mvccpb.Event {
 	for _, r := range revisions[max(len(revisions)-LastChanges, 0):] {
 		last = append(last, r.Events[max(len(r.Events)-LastChanges, 0):]...)
@@ -33,9 +33,9 @@ func (r *Remote) Reached(ctx context.Context, rev ident.Revision) (ident.Revisio
 	return latest, err
 }
 
-// hasHistory returns a BrokenError unless the source has reached rev and has made these changes up to there, which
+// HasHistory returns a BrokenError unless the source has reached rev and has made these changes up to there, which
 // detects a source that was restored from a backup. Compacted changes are skipped.
-func (r *Remote) hasHistory(ctx context.Context, rev ident.Revision, changes []*mvccpb.Event) error {
+func (r *Remote) HasHistory(ctx context.Context, rev ident.Revision, changes []*mvccpb.Event) error {
 	ctx, cancel := context.WithTimeout(ctx, CallTimeout)
 	defer cancel()
 	if _, err := r.Reached(ctx, rev); err != nil {

@@ -82,7 +82,7 @@ func (f *Stream) open(ctx context.Context) (err error) {
 	defer context.AfterFunc(ctx, r.Close)()
 	r.CloseIfFrozen(nil)
 	var w *Watch
-	if err = r.hasHistory(ctx, f.next-1, f.last); err == nil {
+	if err = r.HasHistory(ctx, f.next-1, f.last); err == nil {
 		w, err = r.Watch(r.open, f.next)
 	}
 	if err != nil {

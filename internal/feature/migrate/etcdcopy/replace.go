@@ -1,0 +1,59 @@
+package etcdcopy
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"time"
+
+	"go.uber.org/zap"
+
+	"holdfast/internal/feature/migrate/etcdfile"
+	"holdfast/internal/lib/ident"
+)
+
+// A file that cannot go on may be the last copy of a lost cluster. So a new copy replaces it only if that is a later
+// state of the same history (A4). These functions remember nothing but the file, so a restart changes no decision.
+
+// errAhead means that the file stays, because the cluster has lost what the file has.
+var errAhead = errors.New("the cluster has a lower revision than the file")
+
+// giveUpFile notes that the file cannot go on.
+func (k *Copier) giveUpFile() {
+	k.begun = true
+	if k.file != nil {
+		k.stale, _ = k.file.Revision()
+	}
+}
+
+// refuseOlder returns errAhead if there is a file with a higher revision than the cluster's.
+func (k *Copier) refuseOlder(latest ident.Revision) error {
+	if _, err := os.Stat(k.File); latest >= k.stale || errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return fmt.Errorf("%w, %d against %d, so it may have lost its data; %s stays as it is until you move it away",
+		errAhead, latest, k.stale, k.File)
+}
+
+// restoreGap is half of the least amount by which a restore or a recovery raises the revision.
+const restoreGap = 500_000_000
+
+// setAsideUnlessContinued renames the file, unless a snapshot at the revision latest is a later state of its history.
+func (k *Copier) setAsideUnlessContinued(ctx context.Context, snapshot *etcdfile.File, latest ident.Revision) error {
+	old, err := etcdfile.Open(k.File, etcdfile.OpenOptions{SkipChecksum: true})
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	continued, err := snapshot.Continues(ctx, old, k.stale)
+	if err := errors.Join(err, old.Close()); err != nil || continued && latest-k.stale < restoreGap {
+		return err
+	}
+	aside := k.File + time.Now().UTC().Format(".20060102-150405.000")
+	k.Logger.Warn("the cluster may have another history than the file, which is kept under a new name; "+
+		"delete it when you no longer need it", zap.String("name", aside), zap.Int64("revision", int64(k.stale)))
+	return os.Rename(k.File, aside)
+}
