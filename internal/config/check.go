@@ -197,8 +197,11 @@ func checkConsoleLocation(c *Config) string {
 	return checkListenURLs(c.ListenConsoleURLs)
 }
 
+// IsURL reports whether a place that a user has named is a URL, such as that of a bucket, and not a path.
+func IsURL(place string) bool { return strings.Contains(place, "://") }
+
 func checkArchiveLocation(c *Config) string {
-	if strings.Contains(c.Archive, "://") && !strings.HasPrefix(c.Archive, "s3://") {
+	if IsURL(c.Archive) && !strings.HasPrefix(c.Archive, "s3://") {
 		return "must be a directory or a bucket, s3://bucket/prefix"
 	}
 	return ""
@@ -206,7 +209,7 @@ func checkArchiveLocation(c *Config) string {
 
 // checkArchive refuses an archive in the data directory, because it would be lost together with the data.
 func (c *Config) checkArchive() error {
-	if c.Archive == "" || strings.Contains(c.Archive, "://") {
+	if c.Archive == "" || IsURL(c.Archive) {
 		return nil
 	}
 	data, dataErr := filepath.Abs(c.DataDir)

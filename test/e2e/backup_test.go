@@ -49,6 +49,16 @@ func (b *backedUp) save(words string, more ...string) {
 	b.run(0, words, append([]string{"backup", b.dir, "--endpoints", b.server.Endpoint(), "--user=root:secret"}, more...)...)
 }
 
+// file returns the path of the backup whose name has an ending. The first digits of a name come from the clock.
+func (b *backedUp) file(ending string) string {
+	b.t.Helper()
+	found, err := filepath.Glob(filepath.Join(b.dir, "*"+ending))
+	if err != nil || len(found) != 1 {
+		b.t.Fatalf("the files that end in %s are %q: %v", ending, found, err)
+	}
+	return found[0]
+}
+
 // last returns the revision of the last backup.
 func (b *backedUp) last() int64 {
 	b.t.Helper()
@@ -258,6 +268,47 @@ func TestBackupWithoutItsDisk(t *testing.T) {
 	runTwice("after the advice", false, os.Remove(filepath.Join(dir, "CHECK-MOUNT")))
 }
 
+// A URL or a pipe is never taken for the name of a folder, and a place without an archive is no success.
+func TestPlacesIntegration(t *testing.T) {
+	t.Parallel()
+	dir, nobody := t.TempDir(), "--endpoints="+servertest.FreeAddress(t)
+	for _, place := range []string{"s3://bucket/prefix", "-"} {
+		for _, args := range [][]string{
+			{"backup", place, nobody}, {"backup", "list", place}, {"backup", "verify", place},
+			{"restore", dir, "--data-dir=" + place}, {"follow", "keep-etcd", "--file=" + place, nobody},
+		} {
+			cmd := exec.Command(servertest.Binary(t), args...)
+			cmd.Dir = dir
+			if out, _ := cmd.CombinedOutput(); cmd.ProcessState.ExitCode() != 128 || !strings.Contains(string(out), "--archive") {
+				t.Errorf("%v exits with %d: %s", args, cmd.ProcessState.ExitCode(), out)
+			}
+		}
+	}
+	if made, err := os.ReadDir(dir); err != nil || len(made) > 0 {
+		t.Errorf("the commands have made %v, %v", made, err)
+	}
+	mustPrint(t, servertest.Run(t, "", "archive", dir), 1, "nothing can be restored")
+}
+
+// A member without a quorum gives its data, but not in place of a newer snapshot.
+func TestStaleSnapshotIntegration(t *testing.T) {
+	t.Parallel()
+	members := servertest.StartCluster(t, servertest.Members(t, 2))
+	file := filepath.Join(t.TempDir(), "nightly.db")
+	save := []string{"snapshot", "save", file, "--endpoints=" + members[0].Endpoint()}
+	mustPrint(t, servertest.Run(t, "", save...), 0)
+	before, err := os.Stat(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	members[1].Kill()
+	mustPrint(t, servertest.Run(t, "", save...), 1, "may lack acknowledged writes", file+".stale")
+	if after, err := os.Stat(file); err != nil || !os.SameFile(before, after) {
+		t.Errorf("the earlier snapshot was replaced: %v", err)
+	}
+	mustPrint(t, servertest.Run(t, "", "snapshot", "status", file+".stale"), 0)
+}
+
 // TestBackupRefusals checks that the exit codes distinguish an unwritable directory from an
 // unreachable member.
 func TestBackupRefusals(t *testing.T) {
@@ -302,7 +353,7 @@ func TestBackupBesideDamagedFiles(t *testing.T) {
 	t.Parallel()
 	b := &backedUp{t: t, server: servertest.Start(t), dir: t.TempDir()}
 	damage := func(name string, offset int) {
-		path := filepath.Join(b.dir, name)
+		path := b.file(name)
 		content, err := os.ReadFile(path)
 		if err != nil {
 			t.Fatal(err)
@@ -317,20 +368,21 @@ func TestBackupBesideDamagedFiles(t *testing.T) {
 	b.save("000002-full.backup", "--full")
 	b.save("000003-changes.backup")
 	damage("000002-full.backup", inFirstBlock)
-	b.run(1, "repeat the command with --full", "backup", b.dir, "--keep=1", "--endpoints", b.server.Endpoint())
-	b.save("Removed 000001-full.backup, ", "--keep=1", "--full")
+	b.save("000002-full.backup is damaged", "--keep=2")
+	b.file("000001-full.backup") // the damaged chain does not count
+	b.save("Removed "+filepath.Base(b.file("000001-full.backup"))+", ", "--keep=1", "--full")
 
 	b.save("000006-full.backup", "--full")
 	damage("000005-full.backup", inHeader)
 	b.run(1, "unknown", "backup", "list", b.dir)
 	r := servertest.Run(t, "", "restore", b.dir, "--data-dir", filepath.Join(t.TempDir(), "restored"))
-	if r.Code != 0 || strings.Contains(r.Stderr, "several clusters") {
+	if r.Code != 0 {
 		t.Errorf("restore exits with %d and says %s", r.Code, r.Stderr)
 	}
 }
 
 // Two clusters with one id take turns in a directory. --keep removes only a cluster's own backups, also when the cluster
-// has forgotten their marks, and prints the command that removes the others.
+// has forgotten their marks, and names those that it has replaced.
 func TestBackupsOfTwoClustersIntegration(t *testing.T) {
 	t.Parallel()
 	b := &backedUp{t: t, server: servertest.Start(t), dir: filepath.Join(t.TempDir(), "the backups")}
@@ -342,21 +394,22 @@ func TestBackupsOfTwoClustersIntegration(t *testing.T) {
 		twins[i] = servertest.StartIn(t, data)
 	}
 	for _, b.server = range twins {
-		b.save("belongs to another cluster", "--keep=1")
+		b.save("--keep leaves the backups from before a restore", "--keep=1")
 	}
 	cluster := holdfastpb.NewClusterClient(client(t, b.server.Endpoint()).ActiveConnection())
 	for range 1024 {
 		beginBackup(t, cluster, true)
 	}
-	b.save("Removed 000003-full.backup.\n", "--keep=1")
-	b.run(0, "000002-full.backup", "backup", "verify", b.dir)
-	b.run(0, "backups of several clusters", "restore", b.dir, "--data-dir", filepath.Join(t.TempDir(), "restored"))
+	b.save("Removed "+filepath.Base(b.file("000003-full.backup"))+".\n", "--keep=1")
+	b.run(0, "several histories", "backup", "list", b.dir)
+	b.run(1, "several histories", "backup", "verify", b.dir)
+	b.run(1, "several histories", "restore", b.dir, "--data-dir", filepath.Join(t.TempDir(), "restored"))
 	warning := servertest.Run(t, "", "backup", b.dir, "--keep=1", "--endpoints", b.server.Endpoint()).Stderr
 	_, left, _ := strings.Cut(warning, "or a recovery: ")
-	if out, err := exec.Command("sh", "-c", "rm -- "+left).CombinedOutput(); err != nil {
+	if out, err := exec.Command("sh", "-c", "rm -- "+left[:strings.Index(left, "\n")]).CombinedOutput(); err != nil {
 		t.Fatalf("%s: %s, %v", warning, out, err)
 	}
-	if chains, err := backup.List(vfs.Default, b.dir); err != nil || len(chains) != 1 || len(chains[0].Usable()) != 2 {
+	if chains, err := backup.List(vfs.Default, b.dir); err != nil || len(chains) != 2 || len(chains[1].Usable()) != 2 {
 		t.Errorf("the directory has %v, %v", chains, err)
 	}
 }
@@ -372,7 +425,7 @@ func beginBackup(t *testing.T, cluster holdfastpb.ClusterClient, confirms bool) 
 	}
 }
 
-// Only a stored backup is the last one, unless its client is too old to say so. A plain one of an encrypted cluster gets a warning.
+// Only a stored backup is the last one, unless its client is too old to say so. A plain one of an encrypted cluster needs a flag.
 func TestLastBackupIntegration(t *testing.T) {
 	t.Parallel()
 	key := "--encryption-key=" + crypttest.KeyFile(t, crypt.NewMasterKey())
@@ -388,13 +441,14 @@ func TestLastBackupIntegration(t *testing.T) {
 		}
 	}
 	fail := func() {
-		if out, err := exec.Command("sh", "-c", `ulimit -f 0; exec "$@"`, "sh", servertest.Binary(t), "backup", b.dir, endpoint).CombinedOutput(); err == nil {
+		if out, err := exec.Command("sh", "-c", `ulimit -f 0; exec "$@"`, "sh", servertest.Binary(t), "backup", b.dir, endpoint, key).CombinedOutput(); err == nil {
 			t.Fatalf("a backup without space: %s", out)
 		}
 	}
 	fail()
 	last("none")
-	b.save("000001-full.backup is not encrypted")
+	b.run(1, "Nothing was written", "backup", b.dir, endpoint)
+	b.save("000001-full.backup", "--allow-unencrypted")
 	last("ago.*revision 2")
 	fail()
 	last("ago.*revision 2")
@@ -419,5 +473,5 @@ func TestBackupOfReleaseIntegration(t *testing.T) {
 	b.save("000002-changes.backup")
 	u.change(0, true)
 	b.server = u.members[0]
-	b.save("Removed 000002-changes.backup, 000001-full.backup", "--full", "--keep=1")
+	b.save("000002-changes.backup, "+filepath.Base(b.file("000001-full.backup")), "--full", "--keep=1")
 }

@@ -39,7 +39,7 @@ func TestPackedBackupsIntegration(t *testing.T) {
 	b.save("000002-changes.backup")
 	b.run(0, "", "snapshot", "save", snapshot, "--endpoints", b.server.Endpoint())
 	gzipFile(t, snapshot)
-	gzipFile(t, filepath.Join(b.dir, "000001-full.backup"))
+	gzipFile(t, b.file("000001-full.backup"))
 	snapshot += ".gz"
 
 	b.run(0, "000001-full.backup.gz", "backup", "list", b.dir)
@@ -54,10 +54,10 @@ func TestPackedBackupsIntegration(t *testing.T) {
 	}
 
 	b.save("000004-full.backup", "--full")
-	if err := os.WriteFile(filepath.Join(b.dir, "000003-changes.backup.xz"), []byte("\xfd7zXZ\x00"), 0o600); err != nil {
+	if err := os.WriteFile(b.file("000003-changes.backup")+".xz", []byte("\xfd7zXZ\x00"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.Remove(filepath.Join(b.dir, "000003-changes.backup")); err != nil {
+	if err := os.Remove(b.file("000003-changes.backup")); err != nil {
 		t.Fatal(err)
 	}
 	b.run(0, "xz -dk", "backup", "verify", b.dir) // the unreadable file is skipped, and there are newer backups
@@ -70,5 +70,5 @@ func TestPackedBackupsIntegration(t *testing.T) {
 	for _, command := range [][]string{{"restore"}, {"snapshot", "restore"}, {"snapshot", "status"}, {"import"}, {"backup", "list"}} {
 		b.run(1, "it is a tar archive, packed by gzip: unpack it first, with \"tar -xf "+archive+".gz\"", append(command, archive+".gz")...)
 	}
-	b.run(1, "\"holdfast restore\" reads it", "snapshot", "restore", filepath.Join(b.dir, "000002-changes.backup"), "--data-dir", filepath.Join(made, "x"))
+	b.run(1, "\"holdfast restore\" reads it", "snapshot", "restore", b.file("000002-changes.backup"), "--data-dir", filepath.Join(made, "x"))
 }

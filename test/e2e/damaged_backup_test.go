@@ -27,7 +27,7 @@ func TestDamagedBackupIntegration(t *testing.T) {
 	}
 	b.save("000001-full.backup")
 	b.save("000002-changes.backup") // nothing has changed, as is common for an hourly backup
-	path := filepath.Join(b.dir, "000002-changes.backup")
+	path := b.file("000002-changes.backup")
 	content, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)

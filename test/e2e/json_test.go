@@ -113,7 +113,7 @@ func (s *jsonSession) askCluster(url, peer string) {
 	s.ask("unlock door --holder=m1", `"freed":true`)
 	s.ask("edit /k", `"changed":false`)
 	s.ask("backup backups", `"full":true`)
-	s.ask("backup backups --full --keep=1", `"removed":["000001-full.backup"]`)
+	s.ask("backup backups --full --keep=1", `000001-full.backup"]`)
 	s.ask("audit --since=1h --until=0s", `"method":"Put"`)
 	s.ask("audit verify", `"repeated":0`)
 	s.ask("member repair", `"repaired":false`)

@@ -82,8 +82,9 @@ func TestLossOfMainSiteIntegration(t *testing.T) {
 	}
 	mustPrint(t, s.restore(s.archive), 128, "several histories")
 	refusal := s.restore(s.backups)
-	mustPrint(t, refusal, 1, "two histories", "for the recovered cluster", "for the last backup")
-	s.mustRestoreRecovered(s.backups, regexp.MustCompile(`--to-revision=\d+`).FindString(refusal.Stderr))
+	mustPrint(t, refusal, 1, "several histories")
+	recoveredChoice := regexp.MustCompile(`(--at=\S+) restores revision \d{10,}`)
+	s.mustRestoreRecovered(s.backups, recoveredChoice.FindStringSubmatch(refusal.Stderr)[1])
 
 	s.step("the main site returns as observers")
 	s.start(s.west)
@@ -105,7 +106,8 @@ func TestLossOfMainSiteIntegration(t *testing.T) {
 	mustPrint(t, s.restore(s.archive), 128, "several histories", timeline)
 	s.mustRestoreRecovered(timeline)
 	s.backUp(s.east[0])
-	s.mustRestoreRecovered(s.backups)
+	refusal = s.restore(s.backups) // the old site's last backup is still there
+	s.mustRestoreRecovered(s.backups, recoveredChoice.FindStringSubmatch(refusal.Stderr)[1])
 }
 
 // loseMainSite cuts the link between the sites during writes, lets the main site write on, and kills it. It stops the

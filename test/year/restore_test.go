@@ -21,16 +21,10 @@ func (w *walk) switchArchiveOn() {
 
 func (w *walk) backUp() {
 	on := w.pick(w.members)
-	var keys string
-	if _, err := os.Stat(w.pathOn(on, keyFile)); err == nil {
-		keys = "--encryption-key=" + keyFile + " --recovery-key=/etc/holdfast/recovery.pub"
-	}
-	if w.past.rotatedSinceBackup {
-		keys += " --full"
-	}
-	output := w.paste(on, "backup", variables{"BACKUPS": backups, "KEYS": keys})
+	_, noKey := os.Stat(w.pathOn(on, keyFile))
+	output := w.paste(on, "backup", variables{"BACKUPS": backups})
 	w.past.backup = w.pointAt(w.number(output, `up to revision (\d+)`))
-	w.past.backup.plain = keys == ""
+	w.past.backup.plain = noKey != nil
 	w.past.rotatedSinceBackup = false
 }
 
@@ -84,16 +78,15 @@ func (w *walk) archiveSource(flags string, p point) source {
 	return source{"holdfast", "restore " + w.past.archive + flags + w.keyFlags(p.plain, false), p, true}
 }
 
-// lastBackup is one of the choices after a recovered cluster was restored to a state from before its recovery.
-var lastBackup = regexp.MustCompile(`(--to-revision=\d+) for the last backup`)
-
 var timeFlag = regexp.MustCompile(`--at=\S+`)
 
 // restoreFrom calls restore with the source's command. If that refuses and offers choices, the operator takes one.
 func (w *walk) restoreFrom(s source, restore func(command string) (string, error)) {
 	for command := s.command; ; {
 		output, err := restore(command)
-		switch choice := lastBackup.FindStringSubmatch(output); {
+		// Backups of several histories are offered with their revisions.
+		offer := regexp.MustCompile(fmt.Sprintf(`(--at=\S+) restores revision %d,`, s.revision))
+		switch choice := offer.FindStringSubmatch(output); {
 		case err == nil:
 			return
 		case s.timeline != "" && strings.Contains(output, s.timeline) && !strings.Contains(command, s.timeline):

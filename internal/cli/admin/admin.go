@@ -91,7 +91,18 @@ func Main(version connect.Version, args []string, out, failures io.Writer) int {
 
 // onePath returns the RunE of a command whose only argument is a path. usage begins the error for another number of arguments.
 func onePath(usage string, run func(cmd *cobra.Command, path string) error) func(*cobra.Command, []string) error {
-	return cmdline.PathAction(func(cmd *cobra.Command, args []string) error {
+	return oneArgument(cmdline.NormalizePath, usage, run)
+}
+
+// onePlace is onePath for an argument that is a folder or a URL.
+func onePlace(usage string, run func(cmd *cobra.Command, place string) error) func(*cobra.Command, []string) error {
+	return oneArgument(cmdline.NormalizePlace, usage, run)
+}
+
+func oneArgument(
+	normalize func(*cobra.Command, string) (string, error), usage string, run func(*cobra.Command, string) error,
+) func(*cobra.Command, []string) error {
+	return cmdline.NormalizedAction(normalize, func(cmd *cobra.Command, args []string) error {
 		if len(args) != 1 {
 			return cmdline.BadArguments("%s, and got %d arguments", usage, len(args))
 		}

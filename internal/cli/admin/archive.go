@@ -74,7 +74,7 @@ restored, its size, and the result of its last restore test. With a directory or
 	f := connect.NewProgram(c)
 	var keys connect.KeyFlags
 	keys.Flags.AddTo(c.Flags())
-	c.RunE = cmdline.PathAction(func(cmd *cobra.Command, args []string) error {
+	c.RunE = cmdline.NormalizedAction(cmdline.NormalizePlace, func(cmd *cobra.Command, args []string) error {
 		switch len(args) {
 		case 0:
 			if err := connect.RefuseKeyFlags(cmd, "a directory or bucket"); err != nil {
@@ -89,7 +89,7 @@ restored, its size, and the result of its last restore test. With a directory or
 	verify := &cobra.Command{
 		Use:   "verify <directory or s3://bucket/prefix>",
 		Short: "Read all files of an archive and check that none is damaged or missing",
-		RunE: onePath("archive verify needs one directory", func(cmd *cobra.Command, path string) error {
+		RunE: onePlace("archive verify needs one directory", func(cmd *cobra.Command, path string) error {
 			return t.showArchive(cmd, path, &keys, true)
 		}),
 	}
@@ -198,7 +198,7 @@ func (t *tool) showArchive(cmd *cobra.Command, dir string, flags *connect.KeyFla
 	case err != nil:
 	case len(badStates) > 0:
 		err = fmt.Errorf("not all of the archive in %s can be used; its state is: %s", dir, strings.Join(badStates, ", "))
-	case verify && len(found) == 0:
+	case len(found) == 0:
 		err = fmt.Errorf("nothing can be restored from %s", dir)
 	}
 	return err

@@ -7,12 +7,14 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/spf13/cobra"
 
+	"holdfast/internal/cli/cmdline"
 	"holdfast/internal/cli/connect"
 	"holdfast/internal/cli/terminal"
 	"holdfast/internal/feature/recovery/backup"
@@ -46,7 +48,7 @@ func (t *tool) backupCommand(name, short string) *cobra.Command {
 	c := &cobra.Command{
 		Use:   name + " <directory>",
 		Short: short,
-		RunE: onePath("backup "+name+" needs one directory", func(cmd *cobra.Command, path string) error {
+		RunE: oneArgument(cmdline.NormalizeFolder, "backup "+name+" needs one directory", func(cmd *cobra.Command, path string) error {
 			return t.showBackups(cmd, path, &flags, name == "verify")
 		}),
 	}
@@ -82,6 +84,11 @@ func (t *tool) showBackups(cmd *cobra.Command, dir string, flags *connect.KeyFla
 	if err != nil {
 		return err
 	}
+	isEncrypted := func(c backup.Chain) bool { return c.Newest().Encrypted }
+	if verify && len(flags.Keys) == 0 && slices.ContainsFunc(chains, isEncrypted) {
+		// "backup" has taken these keys. Nobody has asked for a key, so plain files pass as they do without one.
+		flags = &connect.KeyFlags{Flags: connect.ServiceKeys(), AllowUnencrypted: true}
+	}
 	keys, err := flags.Open()
 	if err != nil {
 		return err
@@ -102,9 +109,15 @@ func (t *tool) showBackups(cmd *cobra.Command, dir string, flags *connect.KeyFla
 		}
 		list.addChain(chain, i == len(chains)-1)
 	}
-	switch err := cmp.Or(t.printBackups(cmd, dir, &list), list.failure(dir)); {
+	err, undecided := cmp.Or(t.printBackups(cmd, dir, &list), list.failure(dir)), backup.Undecided(chains)
+	if undecided != nil && (err != nil || !verify) {
+		cmdline.Warn(cmd, "%v", undecided)
+	}
+	switch {
 	case err != nil || !verify:
 		return err
+	case undecided != nil:
+		return undecided
 	case len(chains) == 0:
 		return fmt.Errorf("nothing can be restored from %s", dir)
 	}
@@ -185,8 +198,8 @@ func (l *backupList) failure(dir string) error {
 	case l.files[len(l.files)-1].Problem == "":
 		return fmt.Errorf("%d of %d files cannot be restored; the last backup does not need them", l.bad, len(l.files))
 	}
-	return fmt.Errorf("%d of %d files cannot be restored; run \"%s\" now: the next backup begins a new chain by itself only if the last file is among them",
-		l.bad, len(l.files), shell.Command("holdfast", "backup", "--full", dir))
+	return fmt.Errorf("%d of %d files cannot be restored; the next backup begins a new chain by itself, so run \"%s\" now",
+		l.bad, len(l.files), shell.Command("holdfast", "backup", dir))
 }
 
 func (t *tool) printBackups(cmd *cobra.Command, dir string, l *backupList) error {

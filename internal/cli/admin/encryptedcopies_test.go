@@ -98,7 +98,7 @@ func TestEncryptedBackups(t *testing.T) {
 	crypttest.WriteKeys(t, path, next, old)
 	backup(true, "000004-full", key)
 	crypttest.WriteKeys(t, path, next)
-	backup(true, "--keep has left 000002-full", key, "--keep=1")
+	backup(true, "000002-full.backup and the changes after them", key, "--keep=1")
 	restore(true, "with 2 keys", key)
 	backup(true, "000006-full", "--allow-unencrypted")
 	backup(true, "000007-changes")

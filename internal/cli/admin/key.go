@@ -146,7 +146,7 @@ func (t *tool) keyRetireCommand() *cobra.Command {
 		Short: "Take old master keys off a timeline of an archive that no cluster writes any more",
 		Long: "Remove all master keys but those in --encryption-key from one timeline (folder) of an archive. No data is rewritten.\n\n" +
 			"A cluster does that for the timeline that it writes. To other timelines it only adds its keys, because another cluster may still need theirs.",
-		RunE: onePath("key retire needs one argument, the folder of a timeline", func(cmd *cobra.Command, place string) error {
+		RunE: onePlace("key retire needs one argument, the folder of a timeline", func(cmd *cobra.Command, place string) error {
 			// The members read every timeline, and stop archiving at a file that they cannot open.
 			if err := fileowner.Check(place); err != nil {
 				return err

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
@@ -75,7 +76,7 @@ func (t *tool) restoreCommand() *cobra.Command {
 			"second; backups can restore only the times at which they were taken.\n\n" +
 			"For a cluster run it for one member with the whole --initial-cluster. It prints the commands that restore the same state for the " +
 			"others. Or restore a single member and let the others join it. The source is not changed.",
-		RunE: onePath("restore needs one directory with an archive or backups", func(cmd *cobra.Command, path string) error {
+		RunE: onePlace("restore needs one directory with an archive or backups", func(cmd *cobra.Command, path string) error {
 			want, err := state.wanted(cmd.Flags())
 			if err != nil {
 				return err
@@ -129,17 +130,16 @@ func restoreBackups(cmd *cobra.Command, o restore.Options, keys connect.Keys, wa
 	if err != nil {
 		return err
 	}
-	var chain backup.Chain
+	pick := backup.Latest
 	switch {
 	case want.Index > 0:
 		return cmdline.BadArguments("--to-index is for an archive, and %s holds none", o.From)
 	case want.Revision > 0:
-		chain, err = backup.AtRevision(chains, want.Revision)
+		pick = func(chains []backup.Chain) (backup.Chain, error) { return backup.AtRevision(chains, want.Revision) }
 	case !want.Time.IsZero():
-		chain, err = backup.AtTime(chains, want.Time)
-	default:
-		chain, err = backup.Latest(chains)
+		pick = func(chains []backup.Chain) (backup.Chain, error) { return backup.AtTime(chains, want.Time) }
 	}
+	chain, err := backup.Intact(cmd.Context(), vfs.Default, o.From, chains, pick)
 	if err == nil {
 		err = chain.Unlock(cmd.Context(), keys.Ring, keys.AllowUnencrypted)
 	}
@@ -149,10 +149,6 @@ func restoreBackups(cmd *cobra.Command, o restore.Options, keys connect.Keys, wa
 	last := &chain[len(chain)-1]
 	setDefaultToken(cmd, &o, last.Cluster.String())
 	fmt.Fprintf(cmd.ErrOrStderr(), "Restoring revision %d from the backup of %s.\n", cmp.Or(want.Revision, last.Revision), timetext.Point(last.Time))
-	if backup.OfSeveralClusters(chains) {
-		cmdline.Warn(cmd, "this directory may have backups of several clusters, for example after a restore or a start with an empty data directory. "+
-			"Check with \"holdfast backup list\" that this is the backup that you want. --at chooses another.")
-	}
 	raiseAboveBackups(cmd, &o, cmp.Or(want.Revision, last.Revision), slices.Concat(chains...), time.Now())
 	err = runRestore(cmd, o, func(progress *terminal.Progress) (restore.Result, error) {
 		return restore.Backup(cmd.Context(), o, chain, want.Revision, func(bytes, of int64) {

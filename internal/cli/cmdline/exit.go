@@ -115,9 +115,16 @@ func BadFlag(cmd *cobra.Command, err error) error {
 // PathAction returns the RunE of a command whose arguments are paths. It
 // removes line ends from them, calls do, and prints an error once.
 func PathAction(do func(cmd *cobra.Command, args []string) error) func(*cobra.Command, []string) error {
+	return NormalizedAction(NormalizePath, do)
+}
+
+// NormalizedAction is PathAction with another function for the arguments, such as NormalizePlace.
+func NormalizedAction(
+	normalize func(*cobra.Command, string) (string, error), do func(cmd *cobra.Command, args []string) error,
+) func(*cobra.Command, []string) error {
 	return Action(func(cmd *cobra.Command, args []string) (err error) {
 		for i := range args {
-			if args[i], err = NormalizePath(cmd, args[i]); err != nil {
+			if args[i], err = normalize(cmd, args[i]); err != nil {
 				return err
 			}
 		}

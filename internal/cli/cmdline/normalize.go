@@ -25,7 +25,10 @@ func NormalizeFlags(cmd *cobra.Command) (err error) {
 		if texts, ok := f.Value.(pflag.SliceValue); ok {
 			all := slices.Clone(texts.GetSlice())
 			for i := range all {
-				if all[i], err = NormalizeText(cmd, "--"+f.Name, all[i]); err != nil {
+				if all[i], err = NormalizeText(cmd, "--"+f.Name, all[i]); err == nil {
+					err = checkPathFlag(f, all[i])
+				}
+				if err != nil {
 					return
 				}
 			}
@@ -41,13 +44,11 @@ func NormalizeFlags(cmd *cobra.Command) (err error) {
 		if text, err = NormalizeText(cmd, "--"+f.Name, f.Value.String()); err == nil && text != f.Value.String() {
 			err = f.Value.Set(text)
 		}
+		if err == nil {
+			err = checkPathFlag(f, text)
+		}
 	})
 	return err
-}
-
-// NormalizePath is like NormalizeFlags, for a path in an argument.
-func NormalizePath(cmd *cobra.Command, path string) (string, error) {
-	return NormalizeText(cmd, "the path", path)
 }
 
 // NormalizeText removes line ends from the end of text, with a warning, and

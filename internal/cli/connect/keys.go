@@ -37,6 +37,9 @@ func (k *KeyFlags) Open() (Keys, error) {
 	return Keys{ring, k.AllowUnencrypted}, err
 }
 
+// ServiceKeys returns the keys of this machine's member. They are empty if this user cannot learn them.
+func ServiceKeys() crypt.Flags { return crypt.FlagsFrom(ServiceSetting) }
+
 // RefusesPlain reports whether plain files must not be used.
 func (k Keys) RefusesPlain() bool { return k.Ring != nil && !k.AllowUnencrypted }
 

@@ -20,13 +20,13 @@ type FlagSet interface {
 
 // AddTo defines --encryption-key.
 func (f *Flags) AddTo(set FlagSet) {
-	set.StringSliceVar(&f.Keys, "encryption-key", listIn("HOLDFAST_ENCRYPTION_KEY"),
+	set.StringSliceVar(&f.Keys, "encryption-key", listIn(os.Getenv(keyVariable)),
 		"files with master keys or the private half of a recovery key, or unix:// addresses of KMS v2 plugins")
 }
 
 // AddRecoveryTo defines --recovery-key, for a command that writes encrypted files.
 func (f *Flags) AddRecoveryTo(set FlagSet) {
-	set.StringSliceVar(&f.RecoveryKeys, "recovery-key", listIn("HOLDFAST_RECOVERY_KEY"),
+	set.StringSliceVar(&f.RecoveryKeys, "recovery-key", listIn(os.Getenv(recoveryVariable)),
 		"files with public recovery keys, whose private halves also open what this command encrypts")
 }
 
@@ -39,8 +39,18 @@ func (f *Flags) Empty() bool { return f.Keys != nil && len(f.Keys) == 0 }
 // Open returns the keyring of the flags, or nil if they are empty. The caller closes it.
 func (f *Flags) Open() (*Keyring, error) { return Open(f.Keys, f.RecoveryKeys) }
 
-func listIn(variable string) (items []string) {
-	for item := range strings.SplitSeq(os.Getenv(variable), ",") {
+// FlagsFrom returns the keys of a member whose variables lookup returns.
+func FlagsFrom(lookup func(variable string) string) Flags {
+	return Flags{listIn(lookup(keyVariable)), listIn(lookup(recoveryVariable))}
+}
+
+const (
+	keyVariable      = "HOLDFAST_ENCRYPTION_KEY"
+	recoveryVariable = "HOLDFAST_RECOVERY_KEY"
+)
+
+func listIn(value string) (items []string) {
+	for item := range strings.SplitSeq(value, ",") {
 		if item = strings.TrimSpace(item); item != "" {
 			items = append(items, item)
 		}

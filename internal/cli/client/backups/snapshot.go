@@ -49,7 +49,10 @@ The file gets its final name when it is complete, checked and synced; until then
 long as it needs, unless --command-timeout is given.
 
 The filename - means standard output, as in "kubectl exec POD -- holdfast snapshot save - > backup.db". The output is
-complete only if the exit code is 0.`,
+complete only if the exit code is 0.
+
+A member without a quorum may have an old state. Under the name holdfast, its snapshot does not replace the file. It gets
+the ending ".stale", and the exit code is 1.`,
 		Args: cmdline.Args(cobra.ExactArgs(1), "snapshot save expects one argument <filename>"),
 		RunE: cmdline.Action(func(cmd *cobra.Command, args []string) error {
 			path, err := cmdline.NormalizePath(cmd, args[0])
@@ -66,7 +69,9 @@ complete only if the exit code is 0.`,
 			ctx, stop := c.CommandContext(cmd)
 			defer stop()
 			version, err := saveSnapshot(ctx, c, cmd, path)
-			if err != nil {
+			if stale, ok := errors.AsType[*staleError](err); ok {
+				return cmdline.WithExitCode(cmdline.ExitFailed, stale)
+			} else if err != nil {
 				return &cmdline.Error{Code: cmdline.ExitInterrupted, Err: err, Hint: c.Hint(err, c.Spec.Endpoints, c.Timeout)}
 			}
 			if terminal.IsHoldfast(cmd) && terminal.IsTerminal(cmd.ErrOrStderr()) {
@@ -101,7 +106,7 @@ func warnOfTenants(cmd *cobra.Command, c *connect.Connector) {
 func isStdout(path string) bool { return path == "-" || path == "/dev/stdout" }
 
 // saveSnapshot writes a snapshot of the only endpoint into the file path and returns its version.
-// After a failure, an existing file is unchanged and no new one remains.
+// After a failure, an existing file is unchanged and no new one remains, except for a *staleError.
 func saveSnapshot(ctx context.Context, c *connect.Connector, cmd *cobra.Command, path string) (version string, err error) {
 	if len(c.Spec.Endpoints) != 1 {
 		return "", fmt.Errorf("snapshot must be requested to one selected node, not multiple %v", c.Spec.Endpoints)
@@ -113,14 +118,21 @@ func saveSnapshot(ctx context.Context, c *connect.Connector, cmd *cobra.Command,
 	defer client.Close()
 	progress := terminal.NewProgress(cmd.ErrOrStderr())
 	defer progress.End()
+	var noQuorum error
 	receive := func(w io.Writer) error {
 		return c.FailFast(ctx, client, func(ctx context.Context) (err error) {
+			if terminal.IsHoldfast(cmd) {
+				noQuorum = catchUp(ctx, client, c.Timeout)
+			}
 			version, err = receiveSnapshot(ctx, client, w, progress)
 			return err
 		})
 	}
 	if isStdout(path) {
-		return "", receive(cmd.OutOrStdout())
+		if err := receive(cmd.OutOrStdout()); err != nil || noQuorum == nil {
+			return "", err
+		}
+		return "", &staleError{"standard output", noQuorum}
 	}
 	removeAbandoned(path)
 	file, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".*.part") // each run has its own file, which only its owner can read
@@ -146,11 +158,45 @@ func saveSnapshot(ctx context.Context, c *connect.Connector, cmd *cobra.Command,
 	if err := file.Close(); err != nil {
 		return "", fmt.Errorf("could not close file descriptor: %w", err)
 	}
+	if noQuorum != nil {
+		path += staleSuffix
+	}
 	if err := os.Rename(part, path); err != nil {
 		return "", fmt.Errorf("could not rename %s to %s (%w)", part, path, err)
 	}
-	return version, directory.SyncDir(vfs.Default, filepath.Dir(path))
+	if err := directory.SyncDir(vfs.Default, filepath.Dir(path)); err != nil || noQuorum == nil {
+		return version, err
+	}
+	return version, &staleError{path, noQuorum}
 }
+
+// staleSuffix ends the name of a snapshot that may lack acknowledged writes.
+const staleSuffix = ".stale"
+
+// staleError means that a snapshot is complete, but may be older than the file that it was to replace.
+type staleError struct {
+	savedTo string
+	cause   error
+}
+
+func (e *staleError) Error() string {
+	return fmt.Sprintf("the member could not confirm with a quorum that it has the latest data (%v). "+
+		"Its snapshot is complete, but may lack acknowledged writes, and went to %s", e.cause, e.savedTo)
+}
+
+// catchUp makes a linearizable read. If that succeeds, a snapshot of the member has all writes acknowledged so far.
+func catchUp(ctx context.Context, client *clientv3.Client, timeout time.Duration) error {
+	if deadline, limited := ctx.Deadline(); limited {
+		timeout = time.Until(deadline) / 2 // the rest is for the snapshot
+	}
+	ctx, cancel := context.WithTimeout(ctx, min(timeout, maxCatchUp))
+	defer cancel()
+	_, err := client.Get(ctx, "\x00", clientv3.WithCountOnly())
+	return err
+}
+
+// maxCatchUp is how long a snapshot waits for a quorum at most. An election takes a few seconds.
+const maxCatchUp = 15 * time.Second
 
 // removeAbandoned deletes the temporary files of killed runs, which have not changed for a day.
 func removeAbandoned(path string) {

@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -51,7 +52,7 @@ func chunksOf(t testing.TB, revision ident.Revision) (chunks [][]byte) {
 // write adds a file in the way of a normal run.
 func write(t testing.TB, d *Dir, since, revision ident.Revision) File {
 	t.Helper()
-	w, err := d.Create(Header{BackupID: uint64(revision) + 100, Since: since, Compacted: revision - 5, Time: minute(int(revision))})
+	w, err := d.Create(Header{Number: 1, BackupID: uint64(revision) + 100, Since: since, Compacted: revision - 5, Time: minute(int(revision))})
 	check(t, err)
 	for _, chunk := range chunksOf(t, revision) {
 		check(t, w.Write(chunk))
@@ -147,9 +148,12 @@ func TestDamage(t *testing.T) {
 			if !errors.Is(err, ErrDamaged) && !errors.Is(err, io.ErrUnexpectedEOF) {
 				t.Fatalf("%s: %v", what, err)
 			}
+			if check(t, chains[0].Hash(t.Context(), fs, "b")); !errors.Is(chains[0][0].Problem, ErrDamaged) {
+				t.Fatalf("%s: the hash finds %v", what, chains[0][0].Problem)
+			}
 			return
 		}
-		if chains[0][1].Problem == nil {
+		if slices.Concat(chains...)[1].Problem == nil {
 			t.Fatalf("%s: the file behind it can be used", what)
 		}
 		if _, err := Latest(chains); err == nil {
@@ -337,38 +341,13 @@ func TestPick(t *testing.T) {
 	check(t, err)
 	_, err = Latest(chains)
 	want("without the last full file", "the latest backup needs 000005-changes.backup, and the file that it continues is missing", nil, err)
-	want("without the last full file", "--to-revision=30", nil, err)
+	want("without the last full file", "--at=2026-01-02T03:30:00Z restores", nil, err)
 	chain, err = AtTime(chains, minute(59))
-	want("a time that needs the missing file", "the backup with the number 4 is missing; --at=2026-01-02T03:30:00Z restores", chain, err)
+	want("a time that needs the missing file", "is missing or was replaced; --at=2026-01-02T03:30:00Z restores", chain, err)
+	chain, err = AtTime(chains, minute(45))
+	want("the time of the missing file", "the backup with the number 4 is missing; --at=2026-01-02T03:30:00Z restores", chain, err)
 	chain, err = AtTime(chains, minute(30))
 	want("what can be had", one+two+three, chain, err)
-}
-
-// The site that a recovery has replaced may write the last backup. Then the operator chooses.
-func TestPickAfterRecovery(t *testing.T) {
-	const recovered = 1_000_000_010
-	file := func(cluster ident.ClusterID, revision ident.Revision) Chain {
-		return Chain{{Header: Header{Cluster: cluster, Revision: revision}}}
-	}
-	for name, chains := range map[string][]Chain{
-		"the recovered cluster is last": {file(7, 10), file(7, recovered), file(7, 20), file(7, recovered+1)},
-		"another cluster is higher":     {file(8, recovered), file(7, 20)},
-		"an older state was restored":   {file(7, recovered+5000), file(7, recovered)},
-	} {
-		if chain, err := Latest(chains); err != nil || chain[0].Revision != chains[len(chains)-1][0].Revision {
-			t.Errorf("%s: %v, %v", name, chain, err)
-		}
-	}
-	chains := []Chain{file(7, 10), file(7, recovered-1), file(7, recovered), file(7, 15), file(7, 20)}
-	_, refusal := Latest(chains)
-	for _, revision := range []ident.Revision{recovered, 20} {
-		if !strings.Contains(fmt.Sprint(refusal), fmt.Sprintf("--to-revision=%d ", revision)) {
-			t.Errorf("revision %d is not offered: %v", revision, refusal)
-		}
-		if chain, err := AtRevision(chains, revision); err != nil || chain[0].Revision != revision {
-			t.Errorf("revision %d: %v, %v", revision, chain, err)
-		}
-	}
 }
 
 // Keep deletes whole chains, the last file first (K4). Chains that cannot be restored do not count

@@ -1,17 +1,14 @@
 package backup
 
 import (
-	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"math"
 	"regexp"
-	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -38,91 +35,6 @@ func fileName(h *Header) string {
 
 func uncompressedName(name string) string {
 	return strings.TrimSuffix(name, namePattern.FindStringSubmatch(name)[3])
-}
-
-// Chain is a full backup and the incremental ones that continue it, oldest first. It cannot be
-// restored if its first file has a Problem or is incremental.
-type Chain []File
-
-// Usable returns the files of the chain before the first unusable one.
-func (c Chain) Usable() Chain {
-	if i := slices.IndexFunc(c, func(f File) bool { return f.Problem != nil }); i >= 0 {
-		return c[:i]
-	}
-	return c
-}
-
-// List returns the chains in a directory, oldest first. It reads only the headers and the ends of
-// the files, except that it reads compressed files completely. It does not take the lock.
-func List(fs vfs.FS, path string) ([]Chain, error) {
-	entries, err := fs.List(path)
-	if err != nil {
-		return nil, fmt.Errorf("look for backups: %w", err)
-	}
-	return chainsOf(fs, path, entries, 0), nil
-}
-
-// lastFull returns the number of the last full backup among the entries of a directory, or 0.
-func lastFull(entries []string) (number uint64) {
-	for _, name := range entries {
-		if match := namePattern.FindStringSubmatch(name); match != nil && match[2] == "full" {
-			number = max(number, numberIn(name))
-		}
-	}
-	return number
-}
-
-// chainsOf returns the chains of the backups among the entries of a directory. Of a compressed file whose number is
-// below checkFrom it reads only the header: such files are never pruned, and reaching their end means reading them all.
-func chainsOf(fs vfs.FS, path string, entries []string, checkFrom uint64) (chains []Chain) {
-	copies := map[string][]string{} // by the uncompressed name, which comes first
-	for _, name := range slices.Sorted(slices.Values(entries)) {
-		if namePattern.MatchString(name) {
-			copies[uncompressedName(name)] = append(copies[uncompressedName(name)], name)
-		}
-	}
-	byNumber := func(a, b string) int { return cmp.Or(cmp.Compare(numberIn(a), numberIn(b)), strings.Compare(a, b)) }
-	for _, name := range slices.SortedFunc(maps.Keys(copies), byNumber) {
-		chains = appendFile(chains, firstUsableCopy(fs, path, copies[name], checkFrom))
-	}
-	return chains
-}
-
-// firstUsableCopy returns the first intact copy of a backup file, judged by its header and footer. names are the copies, the
-// uncompressed one first if it exists. If none is intact, it returns the first with its Problem set.
-func firstUsableCopy(fs vfs.FS, path string, names []string, checkFrom uint64) File {
-	var copies []File
-	for _, name := range names {
-		f := File{Name: name, compressed: names[0] != uncompressedName(name)}
-		f.headerOnly = f.compressed && len(names) == 1 && numberIn(name) < checkFrom
-		if f.Problem = f.withContent(fs, path, f.readHeaderAndFooter); f.Problem == nil && fileName(&f.Header) != uncompressedName(name) {
-			f.Problem = fmt.Errorf("%w: it was called %s", ErrUnlinked, fileName(&f.Header))
-		}
-		if copies = append(copies, f); f.Problem == nil {
-			return f
-		}
-	}
-	return copies[0]
-}
-
-// appendFile adds a file to the last chain, or begins a new chain if it is a full backup or the first file. An incremental backup
-// that does not continue the file before it, by hash, cluster and revision, is added with the Problem ErrUnlinked.
-func appendFile(chains []Chain, f File) []Chain {
-	if kind := namePattern.FindStringSubmatch(f.Name)[2]; len(chains) == 0 || kind == "full" {
-		if f.Problem == nil && !f.IsFull() {
-			f.Problem = ErrUnlinked
-		}
-		return append(chains, Chain{f})
-	}
-	chain := &chains[len(chains)-1]
-	last := (*chain)[len(*chain)-1]
-	sumFits := last.headerOnly || f.Previous == last.Sum
-	continues := sumFits && f.Cluster == last.Cluster && f.Since == last.Revision
-	if f.Problem == nil && (last.Problem != nil || !continues) {
-		f.Problem = ErrUnlinked
-	}
-	*chain = append(*chain, f)
-	return chains
 }
 
 // Dir is a directory of backups that is locked for writing.
@@ -189,7 +101,8 @@ func (d *Dir) ReadAll() { d.readFrom(0, math.MaxUint64) }
 // Close releases the lock.
 func (d *Dir) Close() error { return d.lock.Close() }
 
-// Chains returns the chains that were read or written, oldest first.
+// Chains returns the chains that were read or written, by the numbers of their last files. That tells a writer which
+// file to continue. Only Histories tells which backup is the newest.
 func (d *Dir) Chains() []Chain { return d.chains }
 
 // Last returns the last file. ok is false if there is none, or if its chain has an unusable file,
@@ -203,76 +116,35 @@ func (d *Dir) Last() (f File, ok bool) {
 	return f, len(chain.Usable()) == len(chain)
 }
 
+// filesPerStart is how many numbers lie between those with which two new directories can begin.
+const filesPerStart = 1_000_000
+
+// firstNumber returns the number of the first file in a directory: the time in milliseconds, followed by 000001. So
+// a directory that was lost and begins again overwrites no file in a copy of it.
+func firstNumber(now time.Time) uint64 {
+	const thirteenDigits = 10_000_000_000_000 // names have room for 19
+	return uint64(max(now.UnixMilli(), 0))%thirteenDigits*filesPerStart + 1
+}
+
+// missingBetween reports whether files are missing between two numbers. Numbers of two starts have none between them.
+func missingBetween(earlier, later uint64) bool {
+	return later > earlier+1 && later/filesPerStart == earlier/filesPerStart
+}
+
+// lastFull returns the number of the last full backup among the entries of a directory, or 0.
+func lastFull(entries []string) (number uint64) {
+	for _, name := range entries {
+		if namePattern.MatchString(name) && namedFull(name) {
+			number = max(number, numberIn(name))
+		}
+	}
+	return number
+}
+
+func namedFull(name string) bool { return namePattern.FindStringSubmatch(name)[2] == "full" }
+
 // numberIn returns the number in the name of a file, which is known even if the file is damaged.
 func numberIn(name string) uint64 {
 	n, _ := strconv.ParseUint(namePattern.FindStringSubmatch(name)[1], 10, 64) // 19 digits fit
 	return n
-}
-
-// restorable reports whether the full backup of a chain is usable. Older chains are deleted on the strength of the
-// answer, so it reads the end of the file if ReadAll has not.
-func (d *Dir) restorable(chain Chain) bool {
-	if full := chain[0]; full.Problem == nil && full.headerOnly {
-		return firstUsableCopy(d.fs, d.path, []string{full.Name}, 0).Problem == nil
-	}
-	return len(chain.Usable()) > 0
-}
-
-// verify reads the usable files of a chain completely, and returns why one of them cannot be restored.
-func (d *Dir) verify(ctx context.Context, chain Chain) error {
-	for _, f := range chain.Usable() {
-		if err := f.Unlock(ctx, d.ring); err != nil {
-			return fmt.Errorf("%s: %w", f.Name, err)
-		}
-		if err := f.EachRecord(d.fs, d.path, func(_, _ []byte) error { return ctx.Err() }); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// Prune deletes the chains (a full backup with its incremental ones) before the last n that can be restored, and returns the
-// deleted names. It spares what a user has compressed: such copies, and a whole chain if one of its files exists only compressed.
-// A chain that the given keys do not open neither counts nor goes, because the keys may be the wrong ones; locked names the first
-// file of each old chain that stays for that reason. Nor does a chain count or go for which foreign is true.
-// If the newest chain that counts is damaged, Prune deletes nothing and returns ErrDamaged.
-func (d *Dir) Prune(ctx context.Context, n int, foreign func(Chain) bool) (removed, locked []string, err error) {
-	d.ReadAll()
-	firstKept := len(d.chains)
-	var kept []Chain // those that count, newest first
-	for ; firstKept > 0 && len(kept) < n; firstKept-- {
-		if chain := d.chains[firstKept-1]; !foreign(chain) && !chain.locked(ctx, d.ring) && d.restorable(chain) {
-			kept = append(kept, chain)
-		}
-	}
-	var spared []Chain
-	for _, chain := range d.chains[:firstKept] {
-		if foreign(chain) || slices.ContainsFunc(chain, func(f File) bool { return f.compressed }) {
-			spared = append(spared, chain)
-			continue
-		}
-		if chain.locked(ctx, d.ring) {
-			spared, locked = append(spared, chain), append(locked, chain[0].Name)
-			continue
-		}
-		if len(removed) == 0 && len(kept) > 0 {
-			// Only the ends of the kept files were checked so far, so the old chains may be the only intact ones.
-			// Most runs have nothing to delete, and do not pay for this read.
-			if err := d.verify(ctx, kept[0]); err != nil {
-				return nil, locked, fmt.Errorf("no old backup was removed: %w", err)
-			}
-		}
-		for i := len(chain) - 1; i >= 0; i-- { // last first, so that what remains is still a chain
-			name := uncompressedName(chain[i].Name)
-			if err := d.fs.Remove(d.fs.PathJoin(d.path, name)); err != nil {
-				return removed, locked, fmt.Errorf("remove an old backup: %w", err)
-			}
-			removed = append(removed, name)
-		}
-	}
-	d.chains = append(spared, d.chains[firstKept:]...)
-	if len(removed) == 0 {
-		return nil, locked, nil
-	}
-	return removed, locked, directory.SyncDir(d.fs, d.path)
 }

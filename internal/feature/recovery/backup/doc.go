@@ -13,6 +13,9 @@
 //	    form a chain.
 //	K5  All files of a chain are plain, or all have the same master keys. A key that is missing, wrong
 //	    or out of reach never makes a file count as damaged, and never gets it deleted.
+//	K6  The headers say which backup is the newest. Where they do not, no backup is chosen, and the error
+//	    names the choices.
+//	K7  A chain is deleted only while as many newer ones as were asked for are intact, by their SHA-256.
 //
 // # A file
 //
@@ -23,8 +26,8 @@
 //	blocks:  length u32, from 1 | method u8 | length - 1 bytes: a chunk of package snapshot; method 0 as it is, 1 zstd
 //	end:     0 u32 | length of the file u64 | SHA-256 of everything before it (32)
 //
-// The positions of magic and version are the same in all future versions. The number is the file's place in the
-// directory. The backup ID is the id by which the cluster recognizes the backup. The time is the client's, in nanoseconds since
+// The positions of magic and version are the same in all future versions. The number is that of the file's
+// name. The backup ID is the id by which the cluster recognizes the backup. The time is the client's, in nanoseconds since
 // 1970. In a full backup, since is 0 and the hash of the previous file is all zeros.
 //
 // A plain file has version 1. An encrypted one has version 2; see encryption.go.
@@ -34,8 +37,8 @@
 // # Use
 //
 //	d, err := backup.Open(fs, path)             chains, err := backup.List(fs, path)
-//	defer d.Close()                             err = chains[0][0].Read(fs, path, func(chunk []byte) error { … })
-//	w, err := d.Create(backup.Header{…})
+//	defer d.Close()                             chain, err := backup.Latest(chains)
+//	w, err := d.Create(backup.Header{…})        err = chain[0].Read(fs, path, func(chunk []byte) error { … })
 //	for … { err = w.Write(chunk) }
 //	file, err := w.Finish()
 //

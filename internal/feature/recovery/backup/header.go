@@ -38,7 +38,7 @@ type Sum [sha256.Size]byte
 
 // Header is the header of a file.
 type Header struct {
-	Number    uint64 // place in the directory, from 1
+	Number    uint64 // one more than that of the file before; see firstNumber
 	Cluster   ident.ClusterID
 	BackupID  uint64         // id by which the cluster recognizes the backup
 	Since     ident.Revision // the file has the changes after this revision; 0 for a full backup

@@ -1,72 +1,76 @@
 package backup
 
 import (
-	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
+
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/timetext"
-	"holdfast/internal/state/command"
 )
 
 // ErrEmpty means that a directory has no backup that can be restored.
 var ErrEmpty = errors.New("there is no backup that could be restored")
 
-// recoveryGap is half of the least amount by which "holdfast recover" raises the revision.
-const recoveryGap = 500_000_000
-
-// Supersedes reports whether h looks like a backup of a recovered cluster, and other like one of the history that the
-// recovery has replaced. They have the same cluster id, and the old site may write later, so only the revisions tell.
-func (h *Header) Supersedes(other Header) bool {
-	return h.Cluster == other.Cluster && h.Revision-other.Revision >= recoveryGap
-}
-
-// superseding returns the file with the highest revision among those that supersede a backup, if there is one.
-func superseding(chains []Chain, backup Header) (best File, found bool) {
-	for _, f := range slices.Concat(chains...) {
-		if f.Supersedes(backup) && f.Revision >= best.Revision {
-			best, found = f, true
-		}
-	}
-	return best, found
-}
-
-// Latest returns the chain that ends with the last file. If that file is unusable, Latest does not return an older
-// state. The error says how to restore one. A chain is a full backup with the incremental ones that continue it.
-// If an earlier file supersedes the last, the error says how to restore either.
+// Latest returns the newest chain of the history that succeeds all others. If there is no such history, the error is a
+// *ChoiceError. If the newest backup is unusable, Latest does not return an older state, but says how to restore one.
 func Latest(chains []Chain) (Chain, error) {
 	if len(chains) == 0 {
 		return nil, ErrEmpty
 	}
-	chain := chains[len(chains)-1]
-	usable := chain.Usable()
-	if len(usable) == len(chain) {
-		last := chain[len(chain)-1]
-		if recovered, found := superseding(chains, last.Header); found {
-			return nil, fmt.Errorf("there are two histories of cluster %v, and the last backup has far lower "+
-				"revisions than an earlier one. It may come from the site that \"holdfast recover\" has replaced. "+
-				"Choose one:\n  --to-revision=%d for the recovered cluster (%s of %s)\n"+
-				"  --to-revision=%d for the last backup (%s of %s)", last.Cluster,
-				recovered.Revision, recovered.Name, timetext.Point(recovered.Time),
-				last.Revision, last.Name, timetext.Point(last.Time))
-		}
-		return chain, nil
+	history, err := newestHistory(chains)
+	if err != nil {
+		return nil, err
 	}
-	bad := chain[len(usable)]
-	for i := len(chains) - 1; i >= 0; i-- {
-		if usable := chains[i].Usable(); len(usable) > 0 {
-			return nil, fmt.Errorf("the latest backup needs %s, and %w; --to-revision=%d restores what was there before it", bad.Name, bad.Problem, usable[len(usable)-1].Revision)
+	chain := history[len(history)-1]
+	if !chain.Whole() {
+		return nil, withWayBack(chains, chain.needs("the latest backup needs"))
+	}
+	// A file without a header may be of any history. Its number is all that is left to tell its age.
+	for _, f := range slices.Concat(chains...) {
+		if !f.hasHeader() && numberIn(f.Name) > chain.last().Number {
+			return nil, withWayBack(chains, Chain{f}.needs("the latest backup may be"))
 		}
 	}
-	return nil, fmt.Errorf("%w: %s: %w", ErrEmpty, bad.Name, bad.Problem)
+	return chain, nil
 }
 
-// AtRevision returns the files to restore a revision. It prefers a chain that ends there. Otherwise
-// it returns the one that ends soonest after it and still has its history.
+// needs returns an error that names the first unusable file of a chain, after the beginning of a sentence.
+func (c Chain) needs(beginning string) error {
+	bad := c[len(c.Usable())]
+	return fmt.Errorf("%s %s, and %w", beginning, bad.Name, bad.Problem)
+}
+
+// withWayBack adds to the problem of a backup how to restore the newest usable one among chains.
+func withWayBack(chains []Chain, problem error) error {
+	histories := Histories(chains)
+	if len(History(chains).newestUsable()) == 0 {
+		return fmt.Errorf("%w: %w", ErrEmpty, problem)
+	}
+	if len(histories) > 1 {
+		return &ChoiceError{problem.Error(), histories}
+	}
+	before := histories[0].newestUsable().last()
+	return fmt.Errorf("%w; --at=%s restores what was there before it", problem, timetext.Exact(before.Time))
+}
+
+// AtRevision returns the files to restore a revision. It prefers a chain that ends there. Otherwise it returns the one
+// that ends soonest after it and still has its history. If several histories have passed that revision, the error is a
+// *ChoiceError.
 func AtRevision(chains []Chain, revision ident.Revision) (Chain, error) {
+	passed := slices.DeleteFunc(Histories(chains), func(h History) bool {
+		files := h.files()
+		return len(files) == 0 || files[len(files)-1].Revision < revision || files[0].FarAbove(Header{Revision: revision})
+	})
+	if len(passed) > 1 {
+		return nil, &ChoiceError{fmt.Sprintf("several histories have a revision %d", revision), passed}
+	} else if len(passed) == 1 {
+		chains = passed[0]
+	}
 	var found Chain
 	var below, above ident.Revision // the nearest revisions at which a file ends
 	for _, chain := range chains {
@@ -86,9 +90,11 @@ func AtRevision(chains []Chain, revision ident.Revision) (Chain, error) {
 			}
 		}
 	}
-	switch {
+	switch unusable := slices.IndexFunc(chains, func(c Chain) bool { return !c.Whole() && c.Newest().Revision >= revision }); {
 	case found != nil:
 		return found, nil
+	case unusable >= 0:
+		return nil, withWayBack(chains[:unusable+1], chains[unusable].needs(fmt.Sprintf("revision %d may need", revision)))
 	case below == 0 && above == 0:
 		return nil, ErrEmpty
 	case above == 0:
@@ -99,16 +105,73 @@ func AtRevision(chains []Chain, revision ident.Revision) (Chain, error) {
 	return nil, fmt.Errorf("no backup holds revision %d, which was compacted before the next backup; the nearest are the revisions %d and %d", revision, below, above)
 }
 
-// AtTime returns the files to restore the state at a time. They end with the last backup taken at or before it. If that one is
-// unusable, or may be one whose number is missing, AtTime fails instead of returning an older state.
+// AtTime returns the files to restore the state at a time. The exact time of a backup, as it is printed, names that
+// backup. Any other time stands for the last backup up to then, in the history that had succeeded all others by then.
+// If that backup is unusable, or may be one whose number is missing, AtTime fails instead of returning an older state.
 func AtTime(chains []Chain, at time.Time) (Chain, error) {
-	search := timetext.Search{Time: at}
-	var last timetext.Record
-	for _, f := range slices.Concat(chains...) {
-		if !f.Time.IsZero() { // its header can be read
-			last = timetext.Record{Time: f.Time, Revision: int64(f.Revision), Index: numberIn(f.Name)}
-			search.Add(last)
+	for _, chain := range slices.Backward(chains) {
+		for i, f := range slices.Backward(chain) {
+			if f.hasHeader() && isPrintedAs(f.Time, at) {
+				return usableUpTo(chains, chain[:i+1])
+			}
 		}
+	}
+	earlier := upTo(chains, at)
+	if len(earlier) == 0 {
+		files := History(chains).files()
+		if len(files) == 0 {
+			return Latest(chains) // it says why nothing can be restored
+		}
+		first := slices.MinFunc(files, func(a, b File) int { return a.Time.Compare(b.Time) })
+		return nil, fmt.Errorf("no backup is as old as %s; the first was taken at %s", timetext.Format(at),
+			timetext.Point(first.Time))
+	}
+	then, err := successor(Histories(earlier))
+	if err != nil {
+		return nil, err
+	}
+	chain, err := lastUpTo(chains, then.latest(), at)
+	if err != nil {
+		return nil, err
+	}
+	if err := nextIsKnown(chains, chain.last()); err != nil {
+		return nil, withWayBack(earlier, err)
+	}
+	return usableUpTo(chains, chain)
+}
+
+// isPrintedAs reports whether at is the time of a backup, which is printed exactly or rounded up to a microsecond.
+func isPrintedAs(backup, at time.Time) bool {
+	return at.Equal(backup) || at.Equal(timetext.RoundUp(backup, time.Microsecond))
+}
+
+// upTo returns the chains as they were at a time.
+func upTo(chains []Chain, at time.Time) (earlier []Chain) {
+	for _, chain := range chains {
+		for len(chain) > 0 && (!chain.last().hasHeader() || chain.last().Time.After(at)) {
+			chain = chain[:len(chain)-1]
+		}
+		if len(chain) > 0 {
+			earlier = append(earlier, chain)
+		}
+	}
+	return earlier
+}
+
+// lastUpTo returns the files up to the backup that a time stands for, in the history of the file known. The clock may
+// have jumped, so the error can be timetext.ErrAmbiguous.
+func lastUpTo(chains []Chain, known File, at time.Time) (Chain, error) {
+	var history History
+	for _, h := range Histories(chains) {
+		if slices.ContainsFunc(h.files(), func(f File) bool { return f.Name == known.Name }) {
+			history = h
+		}
+	}
+	files, search := history.files(), timetext.Search{Time: at}
+	var last timetext.Record
+	for i, f := range files {
+		last = timetext.Record{Time: f.Time, Revision: int64(f.Revision), Index: uint64(i)}
+		search.Add(last)
 	}
 	if last.Time.Before(at) { // the last backup stands for all later times
 		last.Time = at.Add(1)
@@ -118,66 +181,59 @@ func AtTime(chains []Chain, at time.Time) (Chain, error) {
 	if err != nil {
 		return nil, err
 	}
-	var oldestTime time.Time
-	var newerErr error // a newer file is missing or unusable, and may be the wanted one
-	newerNumber := uint64(0)
-	for _, chain := range slices.Backward(chains) {
-		usable := len(chain.Usable())
-		for j, f := range slices.Backward(chain) {
-			if n := numberIn(f.Name); newerNumber > n+1 {
-				newerErr = fmt.Errorf("the backup with the number %d is missing", n+1)
-			}
-			newerNumber = numberIn(f.Name)
-			switch {
-			case !f.Time.IsZero() && newerNumber > span.From.Index:
-				oldestTime, newerErr = f.Time, nil
-			case j >= usable:
-				newerErr = cmp.Or(newerErr, fmt.Errorf("the backup of that time may need %s, and %w", chain[usable].Name, chain[usable].Problem))
-			case newerErr != nil && at.Sub(f.Time) >= time.Microsecond:
-				return nil, fmt.Errorf("%w; --at=%s restores what was there before it", newerErr, timetext.Exact(f.Time))
-			default:
-				return chain[:j+1], nil
-			}
+	found := known
+	if !span.From.Time.IsZero() {
+		found = files[span.From.Index]
+	}
+	for _, chain := range history {
+		if i := slices.IndexFunc(chain, func(f File) bool { return f.Name == found.Name }); i >= 0 {
+			return chain[:i+1], nil
 		}
 	}
-	if newerErr != nil {
-		return nil, fmt.Errorf("%w: %w", ErrEmpty, newerErr)
-	}
-	if oldestTime.IsZero() {
-		return nil, ErrEmpty
-	}
-	return nil, fmt.Errorf("no backup is as old as %s; the first was taken at %s", timetext.Format(at), timetext.Point(oldestTime))
+	return nil, ErrEmpty
 }
 
-// OfSeveralClusters reports whether a chain is known to be of another cluster than the last one. A cluster that was
-// restored, or started with an empty data directory, counts as another.
-func OfSeveralClusters(chains []Chain) bool {
-	// A header that cannot be read is zero, and says nothing about the cluster.
-	chains = slices.DeleteFunc(slices.Clone(chains), func(c Chain) bool { return c[0].Number == 0 })
-	return slices.ContainsFunc(chains, func(c Chain) bool {
-		a, b := c[0], chains[len(chains)-1][0]
-		return a.Cluster != b.Cluster || b.BackupID&command.BackupTag == command.BackupBegun && !command.SameSeries(a.BackupID, b.BackupID)
-	})
-}
-
-// FirstMissing returns the first number that is missing in the sequence of backup files, or 0. A gap after a chain with
-// compressed files, or with other master keys than the next chain, does not count: Prune spares such chains and deletes later
-// ones. For the same reason, no gap between chains counts in a directory with backups of several clusters.
-func FirstMissing(chains []Chain) uint64 {
-	shared := OfSeveralClusters(chains)
-	previous := uint64(0)
-	for c, chain := range chains {
-		for i := range chain {
-			n := numberIn(chain[i].Name)
-			if previous != 0 && n > previous+1 {
-				return previous + 1
-			}
-			previous = n
-		}
-		otherKeys := chain[0].Encrypted && c+1 < len(chains) && !slices.Equal(chain[0].Masters(), chains[c+1][0].Masters())
-		if shared || otherKeys || slices.ContainsFunc(chain, func(f File) bool { return f.compressed }) {
-			previous = 0
+// nextIsKnown returns an error if the backup after f is missing or has no header. It may have been taken at any time
+// after f.
+func nextIsKnown(chains []Chain, f *File) error {
+	var next *File
+	for _, other := range slices.Concat(chains...) {
+		if n := numberIn(other.Name); n > f.Number && (next == nil || n < numberIn(next.Name)) {
+			next = &other
 		}
 	}
-	return 0
+	switch {
+	case next == nil:
+	case missingBetween(f.Number, numberIn(next.Name)):
+		return fmt.Errorf("the backup with the number %d is missing", f.Number+1)
+	case !next.hasHeader():
+		return Chain{*next}.needs("the backup of that time may be")
+	}
+	return nil
+}
+
+// usableUpTo returns wanted, which is the beginning of one of the chains, if all its files are usable.
+func usableUpTo(chains []Chain, wanted Chain) (Chain, error) {
+	if wanted.Whole() {
+		return wanted, nil
+	}
+	return nil, withWayBack(upTo(chains, wanted.last().Time), wanted.needs("the backup of that time needs"))
+}
+
+// Intact calls pick, which is Latest, AtRevision or AtTime, and hashes the chain that it returns. If that is damaged, it
+// hashes all chains and picks again, so that the error offers only backups that can be restored.
+func Intact(ctx context.Context, fs vfs.FS, dir string, chains []Chain, pick func([]Chain) (Chain, error)) (Chain, error) {
+	chain, err := pick(chains)
+	if err != nil {
+		return nil, err
+	}
+	if err := chain.Hash(ctx, fs, dir); err != nil || chain.Whole() {
+		return chain, err
+	}
+	for _, chain := range chains {
+		if err := chain.Hash(ctx, fs, dir); err != nil {
+			return nil, err
+		}
+	}
+	return pick(chains)
 }

@@ -3,6 +3,7 @@ package backup
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"crypto/cipher"
 	"crypto/sha256"
 	"encoding/binary"
@@ -72,6 +73,28 @@ func (f *File) readHeaderAndFooter(file vfs.File, content *decompress.Reader) er
 		f.Sum = Sum(footer.Rest())
 		return nil
 	}
+}
+
+// hash reads the whole file, and returns an error unless it has its SHA-256. It needs no key.
+func (f *File) hash(ctx context.Context, fs vfs.FS, dir string) error {
+	if f.headerOnly {
+		if *f = readCopy(fs, dir, f.Name, true, false); f.Problem != nil {
+			return f.Problem
+		}
+	}
+	return f.withContent(fs, dir, func(_ vfs.File, content *decompress.Reader) error {
+		const step = 8 << 20
+		sum := sha256.New()
+		for left := f.Size - sha256.Size; left > 0; left -= step {
+			if _, err := io.CopyN(sum, content, min(left, step)); err != nil || ctx.Err() != nil {
+				return cmp.Or(err, ctx.Err())
+			}
+		}
+		if Sum(sum.Sum(nil)) != f.Sum {
+			return fmt.Errorf("%w: its SHA-256 does not match", ErrDamaged)
+		}
+		return nil
+	})
 }
 
 // Read passes the chunks of the file to visit, in order. Each is valid only during the call. The content is verified

@@ -2,6 +2,7 @@ package backup
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/cipher"
 	"crypto/sha256"
 	"encoding/binary"
@@ -47,10 +48,11 @@ type Writer struct {
 }
 
 // Create begins the next file. The Writer takes Cluster and Revision of the header from the first
-// chunk. Create sets Number, Encrypted and Previous: an incremental backup continues the last file.
+// chunk. Create sets Encrypted and Previous: an incremental backup continues the last file. The Number of
+// h counts only for the first file of a directory, and is taken from the Time if it is 0.
 func (d *Dir) Create(h Header) (*Writer, error) {
 	last, continues := d.Last()
-	h.Number, h.Previous, h.Encrypted = 1, Sum{}, d.ring != nil
+	h.Number, h.Previous, h.Encrypted = cmp.Or(h.Number, firstNumber(h.Time)), Sum{}, d.ring != nil
 	if last.Name != "" {
 		h.Number = numberIn(last.Name) + 1
 	}

@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"holdfast/internal/config"
 )
 
 // Open returns the Store at a location: a directory of fs, or an S3 bucket as s3://bucket/prefix?endpoint=URL&region=NAME. It only
@@ -30,7 +32,7 @@ func Open(fs vfs.FS, location string) (Store, error) {
 }
 
 // IsRemote reports whether a location is a URL, and not a directory.
-func IsRemote(location string) bool { return strings.Contains(location, "://") }
+func IsRemote(location string) bool { return config.IsURL(location) }
 
 // Join returns the location of a folder within a location.
 func Join(location, folder string) string {
