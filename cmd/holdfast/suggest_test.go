@@ -19,7 +19,8 @@ func TestSuggestions(t *testing.T) {
 		"user rm": "delete", "member delete": "remove", "lease rm": "revoke", "lease create": "grant",
 		"role create": "add", "role ls": "list", "role grant": "grant-permission",
 		"gte": "get", "stauts": "status", "compac": "compaction", "undelte": "undelete",
-		"ex": "export", "re": "recover or restore", "cd": "", "zebra": "", "stop": "", "restart": "", "unlock": "",
+		"ex": "export", "re": "recover or register or restore", "cd": "", "zebra": "", "stop": "", "restart": "",
+		"unlok": "unlock",
 	} {
 		parent, words, _ := root.Find(strings.Fields(line))
 		if got := strings.Join(cmdline.Suggestions(parent, words[0], words[1:]...), " or "); got != want {

@@ -47,7 +47,7 @@ var Synonyms = []struct{ Command, Words string }{
 }
 
 // noCommands are words for which there is no command, although an unrelated command is spelled like them.
-var noCommands = []string{"stop", "restart", "unlock", "mget", "scan", "leave", "expire", "cas", "hget", "exit",
+var noCommands = []string{"stop", "restart", "mget", "scan", "leave", "expire", "cas", "hget", "exit",
 	"move", "select", "upload", "reload", "patch"}
 
 // DidYouMean names the subcommands of c that word may stand for, as the end of a sentence.

@@ -246,7 +246,8 @@ func TestPausedCallersIntegration(t *testing.T) {
 	})
 }
 
-// Leases are renewed with a client certificate. Settings that fit no member end register, which otherwise never gives up.
+// Leases are renewed with a client certificate. Settings that fit no member end register, which otherwise
+// never gives up.
 func TestCertificatesIntegration(t *testing.T) {
 	t.Parallel()
 	identity := must(launch.NewTLS(t.TempDir()))

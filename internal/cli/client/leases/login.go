@@ -42,6 +42,7 @@ type separateLogins struct {
 }
 
 // Authenticate implements clientv3.Auth.
-func (s separateLogins) Authenticate(ctx context.Context, user, password string) (*clientv3.AuthenticateResponse, error) {
+func (s separateLogins) Authenticate(ctx context.Context,
+	user, password string) (*clientv3.AuthenticateResponse, error) {
 	return s.logins.Authenticate(ctx, user, password)
 }

@@ -95,7 +95,8 @@ func (s *session) warnOfProcess(ctx context.Context, name, holder string) {
 		return
 	}
 	for _, kv := range v.kvs {
-		if ticket, _ := slots.Parse(kv.Value); ticket.Holder == holder && string(kv.Key) == slots.ProcessKey(name, kv.Lease) {
+		ticket, _ := slots.Parse(kv.Value)
+		if ticket.Holder == holder && string(kv.Key) == slots.ProcessKey(name, kv.Lease) {
 			s.warn("%s is in the queue without --keep, and stays there until that process ends.", describe(kv))
 		}
 	}
