@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -30,6 +31,7 @@ type undeleteFlags struct {
 	exact        bool
 	withoutLease bool
 	written      []string
+	since        string
 	maxTxnOps    int
 }
 
@@ -37,10 +39,11 @@ type undeleteFlags struct {
 func UndeleteCommand(f *connect.Program) *cobra.Command {
 	var o undeleteFlags
 	cmd := &cobra.Command{
-		Use:   "undelete <key> [--at=<time or revision>]",
+		Use:   "undelete <key> [--at=<time or revision> | --since=<time or revision>]",
 		Short: "Restore deleted keys",
 		Long: `Restore keys that existed at a given time and have been deleted since. The command first shows them and then asks; without a terminal it needs --yes.
 Without --at, one key gets the value that it had before it was deleted, and --prefix proposes to undo the last deletion under the prefix.
+With --since, each key that was deleted from then on gets its last value, like with Undo in the console. Keys of locks and elections stay deleted.
 
 A line begins with + for a key that is written, with ~ for one that has another value today, and with - for one that did not exist then.
 Only + is written, unless --changed or --exact is set. A key that somebody changes meanwhile keeps what was written last.
@@ -49,10 +52,12 @@ Large prefixes take several transactions. If the command is interrupted, it prin
 prints an undo command. That command undoes only these changes, and only of keys that nobody has written since.`,
 		Example: `  undelete /shop/price
   undelete --prefix /shop/ --at=17:03
+  undelete --prefix /shop/ --since=10m
   undelete /shop/price --at=48211903 --yes`,
 	}
 	flags := cmd.Flags()
 	o.register(flags, "the state to take the keys from, as a")
+	flags.StringVar(&o.since, "since", "", "undo all deletions from this `time or revision` on")
 	flags.BoolVar(&o.prefix, "prefix", false, "restore all keys with the given prefix")
 	flags.BoolVar(&o.changed, "changed", false, "also restore the earlier values of changed keys")
 	flags.BoolVar(&o.exact, "exact", false, "as --changed, and delete the keys that did not exist: everything is as it was")
@@ -88,7 +93,11 @@ prints an undo command. That command undoes only these changes, and only of keys
 					return cmdline.WithExitCode(cmdline.ExitFailed, err)
 				}
 			}
-			if o.at == "" {
+			if o.since != "" {
+				if err := u.fixRevisions(ctx); err != nil {
+					return err
+				}
+			} else if o.at == "" {
 				if gone, err := u.findLastRevision(ctx); err != nil {
 					return err
 				} else if !gone {
@@ -118,6 +127,9 @@ func (o *undeleteFlags) parse(cmd *cobra.Command, args []string) (*undeletion, e
 	switch {
 	case len(args) != 1:
 		return nil, cmdline.BadArguments("undelete needs one key or prefix, and got %d arguments", len(args))
+	case cmd.Flags().Changed("since") && (o.since == "" || o.at != "" || o.from != "" || o.changed || o.exact || o.written != nil):
+		return nil, cmdline.BadArguments("--since needs a time or a revision, and cannot be used with --at, --from, " +
+			"--changed, --exact or --written")
 	case o.at == "" && (o.changed || o.exact || o.written != nil || cmd.Flags().Changed("at")):
 		return nil, cmdline.BadArguments("undelete needs --at, the time or revision at which the keys were there; only the last deletion needs none")
 	case o.at == "" && o.prefix && o.from != "":
@@ -133,6 +145,9 @@ func (o *undeleteFlags) parse(cmd *cobra.Command, args []string) (*undeletion, e
 		return nil, err
 	}
 	u := &undeletion{cmd: cmd, undeleteFlags: *o, name: args[0], request: r, leases: map[int64]bool{}}
+	if o.since != "" {
+		r.Revision, r.Time, err = parseRevisionOrTime("since", o.since, time.Now())
+	}
 	if o.written != nil {
 		u.only, err = parseRevisions("written", o.written)
 	}
@@ -255,7 +270,7 @@ func (u *undeletion) selected(ctx context.Context, d *keyDiff) (bool, error) {
 
 // keyDiff is a key whose current state differs from the earlier one.
 type keyDiff struct {
-	sign      byte // +, ~ or -, or ! if its lease has ended
+	sign      byte // +, ~ or -; ! if its lease has ended; ? if its last value is not known
 	old       *holdfastpb.KeyValue
 	current   *mvccpb.KeyValue
 	chosen    bool // it is written
@@ -272,6 +287,9 @@ func (d *keyDiff) key() []byte {
 // eachDiff calls visit for each difference between the earlier and the current keys, in key order. Both are read in
 // pages. The first call fixes both revisions, so that the write sees what the preview has shown.
 func (u *undeletion) eachDiff(ctx context.Context, visit func(d keyDiff) error) error {
+	if u.since != "" {
+		return u.eachDeleted(ctx, visit)
+	}
 	current := &connect.Pager{Client: u.client, Key: u.request.Key, End: u.request.RangeEnd, Revision: u.previewRevision, Limit: undeletePage}
 	emit := func(d keyDiff) error {
 		if err := u.classify(ctx, &d); err != nil || d.sign == 0 {
@@ -407,11 +425,14 @@ func (u *undeletion) preview(ctx context.Context) (anyToWrite bool, err error) {
 	if n := counts['!']; n > 0 {
 		s.Printf("%d with ! had a lease that has ended, and are left out without --without-lease.\n", n)
 	}
-	if chosen == 0 && u.only == nil || u.prefix && u.at == "" { // one command may have deleted in several revisions
+	if n := counts['?']; n > 0 {
+		s.Printf("%d with ? are left out, because their last value is not known.\n", n)
+	}
+	if chosen == 0 && u.only == nil || u.prefix && u.at == "" && u.since == "" { // one command may have deleted in several revisions
 		defer u.noteEarlierDeletion(ctx)
 	}
 	switch {
-	case !u.existed && !u.exact:
+	case !u.existed && !u.exact && u.since == "":
 		return false, cmdline.WithExitCode(cmdline.ExitFailed, fmt.Errorf("there was no such key at revision %d, so nothing was written", u.request.Revision))
 	case chosen == 0 && counts['!'] > 0 && !u.prefix:
 		return false, cmdline.WithExitCode(cmdline.ExitFailed, errors.New("nothing was written, because the lease of the key has expired or was revoked"))

@@ -12,6 +12,7 @@ import (
 
 	"holdfast/internal/cli/cmdline"
 	"holdfast/internal/cli/output"
+	"holdfast/internal/feature/audit/undo"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/shell"
 )
@@ -49,11 +50,28 @@ func (u *undeletion) findVersion(ctx context.Context, matches func(keyVersion) b
 }
 
 // proposeLastDeletion points u.request at the revision before the last deletion. It does so even if that one is undone
-// already, so that a second run never brings back keys that were deleted earlier.
+// already, so that a second run never brings back keys that were deleted earlier. It passes over the keys of
+// locks, because each release deletes one.
 func (u *undeletion) proposeLastDeletion(ctx context.Context) error {
-	last, err := u.findVersion(ctx, func(v keyVersion) bool { return v.Change == "delete" })
-	if err != nil {
+	var failed error
+	released := false
+	last, err := u.findVersion(ctx, func(v keyVersion) bool {
+		if v.Change != "delete" {
+			return false
+		}
+		var isLock bool
+		isLock, failed = undo.WasLock(ctx, u.client.ActiveConnection(), v.Key, v.Revision)
+		released = released || isLock
+		return !isLock
+	})
+	if err := cmp.Or(failed, err); err != nil {
 		return err
+	}
+	if released { // a lock that was held then must not come back, also not by the command that resumes
+		u.only.add(last.Revision)
+		if err := u.given.Set("written", fmt.Sprint(last.Revision)); err != nil {
+			return err
+		}
 	}
 	u.request.Revision, u.request.Time = last.Revision-1, 0
 	_, err = fmt.Fprintf(output.Prose(u.cmd), "The last deletion was in %s. Compared with revision %d:\n",
@@ -71,9 +89,9 @@ func (u *undeletion) noteEarlierDeletion(ctx context.Context) {
 	})
 	if err == nil { // without the advice, the result of the command is the same
 		fmt.Fprintf(u.cmd.ErrOrStderr(), "%q was already gone then. It last existed at revision %d, and was deleted in %s. To restore from there: %s\n",
-			last.Key, last.Revision-1, last.moment(), u.commandAt(last.Revision-1, "yes"))
+			last.Key, last.Revision-1, last.moment(), u.commandAt(last.Revision-1, "yes", "written"))
 		if u.prefix && last.Revision == u.request.Revision {
-			fmt.Fprintln(u.cmd.ErrOrStderr(), "If the keys were deleted in several steps, give --at a time before the first one.")
+			fmt.Fprintln(u.cmd.ErrOrStderr(), "If the keys were deleted in several steps, give --since a time before the first one.")
 		}
 	}
 }
@@ -88,7 +106,7 @@ func (u *undeletion) commandAt(revision int64, without ...string) string {
 	var words []string
 	u.given.VisitAll(func(f *pflag.Flag) {
 		switch list, isList := f.Value.(pflag.SliceValue); {
-		case !f.Changed || f.Name == "at" || slices.Contains(without, f.Name):
+		case !f.Changed || f.Name == "at" || f.Name == "since" || slices.Contains(without, f.Name):
 		case f.Name == "from":
 			words = append(words, "--from="+u.history.Folder(revision))
 		case isList:
@@ -99,7 +117,11 @@ func (u *undeletion) commandAt(revision int64, without ...string) string {
 			words = append(words, strings.TrimSuffix("--"+f.Name+"="+f.Value.String(), "=true"))
 		}
 	})
-	return undeleteCommand(u.connection, u.name, revision, words...)
+	from := fmt.Sprint("--at=", revision)
+	if u.since != "" {
+		from = fmt.Sprint("--since=", revision+1)
+	}
+	return undeleteCommandFrom(u.connection, u.name, from, words...)
 }
 
 // undoCommand returns the command that undoes the changes of these revisions.
@@ -113,7 +135,12 @@ func (u *undeletion) undoCommand(written revisionSet) string {
 
 // undeleteCommand returns the command that restores a key or prefix from a revision.
 func undeleteCommand(connection []string, name string, revision int64, flags ...string) string {
-	words := append([]string{"undelete", fmt.Sprint("--at=", revision)}, flags...)
+	return undeleteCommandFrom(connection, name, fmt.Sprint("--at=", revision), flags...)
+}
+
+// undeleteCommandFrom is undeleteCommand with the flag that names the revision.
+func undeleteCommandFrom(connection []string, name, from string, flags ...string) string {
+	words := append([]string{"undelete", from}, flags...)
 	if strings.HasPrefix(name, "-") {
 		return shell.ToCluster(connection, words...) + " -- " + shell.Quote(name)
 	}

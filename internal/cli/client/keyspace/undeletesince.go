@@ -1,0 +1,67 @@
+package keyspace
+
+import (
+	"context"
+	"fmt"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/output"
+	"holdfast/internal/feature/audit/undo"
+	"holdfast/internal/holdfastpb"
+)
+
+// This file serves undelete --since. It takes each key from the revision before that key's own deletion, as the
+// console's Undo does.
+
+// fixRevisions points u.request at the last revision whose deletions stay, and u.previewRevision at the current one.
+func (u *undeletion) fixRevisions(ctx context.Context) error {
+	if u.request.Time == 0 {
+		u.request.Revision--
+	} else {
+		// This call fails if the time's revision is not known. A search by time would take all older deletions too.
+		r := &holdfastpb.KeysRequest{Key: u.request.Key, RangeEnd: u.request.RangeEnd, Time: u.request.Time,
+			Limit: 1, KeysOnly: true}
+		err := u.history.Keys(ctx, r, func(part *holdfastpb.KeysResponse) error {
+			u.request.Revision, u.request.Time = max(u.request.Revision, part.Revision), 0
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+	}
+	now, err := u.client.Get(ctx, string(u.request.Key), clientv3.WithCountOnly(), clientv3.WithLimit(1))
+	if err != nil {
+		return err
+	}
+	u.previewRevision = now.Header.Revision
+	_, err = fmt.Fprintf(output.Prose(u.cmd), "Deleted since revision %d:\n", u.request.Revision+1)
+	return err
+}
+
+// eachDeleted is eachDiff for --since. It visits the newest deletion first.
+func (u *undeletion) eachDeleted(ctx context.Context, visit func(d keyDiff) error) error {
+	search := undo.Search{Conn: u.client.ActiveConnection(), Key: u.request.Key, RangeEnd: u.request.RangeEnd,
+		Since: u.request.Revision + 1, Before: u.previewRevision + 1, Values: true}
+	err := search.Each(ctx, func(k undo.Key) error {
+		switch k.Fate {
+		case undo.Returns:
+			return visit(keyDiff{sign: '+', old: k.Last, chosen: true, withLease: true})
+		case undo.LeaseEnded:
+			if u.withoutLease {
+				return visit(keyDiff{sign: '+', old: k.Last, chosen: true})
+			}
+			return visit(keyDiff{sign: '!', old: k.Last})
+		case undo.Unknown:
+			return visit(keyDiff{sign: '?', old: &holdfastpb.KeyValue{Key: k.Deletion.Key}})
+		}
+		return nil
+	})
+	if err == nil && search.Missing != "" {
+		return &cmdline.Error{Code: cmdline.ExitFailed,
+			Err:  fmt.Errorf("the deletions before revision %d are not known: %s", search.First, search.Missing),
+			Hint: "To undo the later ones: " + u.commandAt(search.First-1, "yes")}
+	}
+	return err
+}
