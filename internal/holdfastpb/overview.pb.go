@@ -636,8 +636,11 @@ type MemberDetails struct {
 	// Releases up to 0.7.0 tell neither of these.
 	Logins               *MemberLogins `protobuf:"bytes,70,opt,name=logins,proto3" json:"logins,omitempty"`
 	RetentionNanoseconds int64         `protobuf:"varint,71,opt,name=retention_nanoseconds,json=retentionNanoseconds,proto3" json:"retention_nanoseconds,omitempty"` // of the history, if it compacts by time alone; otherwise 0
-	unknownFields        protoimpl.UnknownFields
-	sizeCache            protoimpl.SizeCache
+	// Its settings that a new member needs too, as flags. Only the role root gets them. Releases up to 0.8.0 tell none.
+	SharedFlags   []string `protobuf:"bytes,95,rep,name=shared_flags,json=sharedFlags,proto3" json:"shared_flags,omitempty"`
+	Archives      *bool    `protobuf:"varint,96,opt,name=archives,proto3,oneof" json:"archives,omitempty"` // it runs with --archive; releases up to 0.8.0 leave it out
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *MemberDetails) Reset() {
@@ -815,6 +818,20 @@ func (x *MemberDetails) GetRetentionNanoseconds() int64 {
 		return x.RetentionNanoseconds
 	}
 	return 0
+}
+
+func (x *MemberDetails) GetSharedFlags() []string {
+	if x != nil {
+		return x.SharedFlags
+	}
+	return nil
+}
+
+func (x *MemberDetails) GetArchives() bool {
+	if x != nil && x.Archives != nil {
+		return *x.Archives
+	}
+	return false
 }
 
 // MemberLogins says how a member admits clients.
@@ -1355,7 +1372,7 @@ const file_internal_holdfastpb_overview_proto_rawDesc = "" +
 	"\ametrics\x18\x06 \x01(\tR\ametrics\x12\x18\n" +
 	"\aunready\x18\a \x03(\tR\aunready\x12\x18\n" +
 	"\arelease\x18\b \x01(\tR\arelease\x124\n" +
-	"\adetails\x18\t \x01(\v2\x1a.holdfast.v1.MemberDetailsR\adetails\"\xba\a\n" +
+	"\adetails\x18\t \x01(\v2\x1a.holdfast.v1.MemberDetailsR\adetails\"\x8b\b\n" +
 	"\rMemberDetails\x12\x1d\n" +
 	"\n" +
 	"last_index\x18\x01 \x01(\x04R\tlastIndex\x12\x1b\n" +
@@ -1382,10 +1399,13 @@ const file_internal_holdfastpb_overview_proto_rawDesc = "" +
 	"\areasons\x18< \x03(\v2'.holdfast.v1.MemberDetails.ReasonsEntryR\areasons\x12#\n" +
 	"\rserves_manual\x18= \x01(\bR\fservesManual\x121\n" +
 	"\x06logins\x18F \x01(\v2\x19.holdfast.v1.MemberLoginsR\x06logins\x123\n" +
-	"\x15retention_nanoseconds\x18G \x01(\x03R\x14retentionNanoseconds\x1a:\n" +
+	"\x15retention_nanoseconds\x18G \x01(\x03R\x14retentionNanoseconds\x12!\n" +
+	"\fshared_flags\x18_ \x03(\tR\vsharedFlags\x12\x1f\n" +
+	"\barchives\x18` \x01(\bH\x00R\barchives\x88\x01\x01\x1a:\n" +
 	"\fReasonsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x9c\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\v\n" +
+	"\t_archives\"\x9c\x01\n" +
 	"\fMemberLogins\x123\n" +
 	"\x15certificates_required\x18\x01 \x01(\bR\x14certificatesRequired\x126\n" +
 	"\x17certificates_name_users\x18\x02 \x01(\bR\x15certificatesNameUsers\x12\x1f\n" +
@@ -1512,6 +1532,7 @@ func file_internal_holdfastpb_overview_proto_init() {
 	file_internal_holdfastpb_browse_proto_init()
 	file_internal_holdfastpb_cluster_proto_init()
 	file_internal_holdfastpb_tenants_proto_init()
+	file_internal_holdfastpb_overview_proto_msgTypes[7].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

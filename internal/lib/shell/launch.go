@@ -32,7 +32,7 @@ type Member struct {
 	Cluster      []*etcdserverpb.Member // all members, this one too
 	Certificates bool                   // clients need certificates
 	SecretFile   string                 // replaces the files of certificates
-	Anonymous    bool                   // the members have --allow-anonymous
+	Shared       []string               // the other settings of the members, as flags
 }
 
 // Command returns the command that starts the member, in several lines. files reports whether it
@@ -59,13 +59,16 @@ func (m *Member) Command() (line string, files bool) {
 		{"--initial-advertise-peer-urls=" + strings.Join(m.PeerURLs, ","), "--listen-peer-urls=" + joinURLs(ListenAt(peers))},
 		{"--advertise-client-urls=" + client.String(), "--listen-client-urls=" + joinURLs(ListenAt([]url.URL{client}))},
 	}
+	isList := func(flag string) bool {
+		return strings.HasPrefix(flag, "--peers=") || strings.HasPrefix(flag, "--peers-file=")
+	}
+	if slices.ContainsFunc(m.Shared, isList) { // the list replaces --initial-cluster
+		lines = slices.Delete(lines, 1, 2)
+	}
 	if m.SecretFile != "" {
 		words := []string{"--secret-file=" + m.SecretFile}
 		if !m.Certificates {
 			words = append(words, "--client-cert-auth=false")
-		}
-		if m.Anonymous {
-			words = append(words, "--allow-anonymous")
 		}
 		lines = append(lines, words)
 	} else if slices.ContainsFunc(peers, func(u url.URL) bool { return u.Scheme == "https" }) {
@@ -78,6 +81,7 @@ func (m *Member) Command() (line string, files bool) {
 		}
 		lines, files = append(lines, words), true
 	}
+	lines = slices.AppendSeq(lines, slices.Chunk(m.Shared, 1))
 	quoted := make([]string, len(lines))
 	for i, words := range lines {
 		quoted[i] = Command(words...)

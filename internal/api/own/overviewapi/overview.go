@@ -106,12 +106,12 @@ func (o *Service) overview(ctx context.Context, root bool) (*holdfastpb.Overview
 }
 
 // CopyFor returns a caller's own copy of an overview that several callers share. Only the role root gets the reasons
-// of failures, because they may name files, buckets and users.
+// of failures and the settings, because they may name files, buckets and users.
 func CopyFor(shared *holdfastpb.OverviewResponse, root bool) *holdfastpb.OverviewResponse {
 	own := proto.CloneOf(shared)
 	for _, report := range own.GetMembers() {
 		if report.Details != nil && !root {
-			report.Details.Reasons = nil
+			report.Details.Reasons, report.Details.SharedFlags = nil, nil
 		}
 	}
 	return own

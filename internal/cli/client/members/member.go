@@ -15,6 +15,9 @@ import (
 	"holdfast/internal/cli/cmdline"
 	"holdfast/internal/cli/connect"
 	"holdfast/internal/cli/output"
+	"holdfast/internal/cli/terminal"
+	"holdfast/internal/feature/diagnose/doctor"
+	"holdfast/internal/lib/shell"
 )
 
 // MemberCommand returns the command member.
@@ -82,14 +85,24 @@ In the simple format this prints the settings with which the new member is to be
 		case urls == "":
 			return cmdline.BadArguments("member peer urls not provided")
 		}
-		return f.Call(cmd, output.WithProtobuf, func(ctx context.Context, client *clientv3.Client) (output.Reply, error) {
+		var shared []string
+		err := f.Call(cmd, output.WithProtobuf, func(ctx context.Context, client *clientv3.Client) (output.Reply, error) {
 			add := client.MemberAdd
 			if learner {
 				add = client.MemberAddAsLearner
 			}
 			resp, err := add(ctx, strings.Split(urls, ","))
+			if err == nil && terminal.IsTerminal(cmd.ErrOrStderr()) { // scripts get what etcdctl writes
+				// The member is added whatever comes of this call, so its error must not fail the command.
+				o, _ := readSettings(cmd.Context(), client, 0)
+				shared = doctor.SharedFlags(o)
+			}
 			return output.MemberAddReply(args[0], urls, (*pb.MemberAddResponse)(resp)), err
 		})
+		if err == nil && len(shared) > 0 {
+			fmt.Fprintf(cmd.ErrOrStderr(), "Also give it the settings of the other members: %s\n", shell.Command(shared...))
+		}
+		return err
 	})
 	return cmd
 }

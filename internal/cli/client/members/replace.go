@@ -22,6 +22,7 @@ import (
 	"holdfast/internal/cli/connect"
 	"holdfast/internal/cli/output"
 	"holdfast/internal/cluster/quorum"
+	"holdfast/internal/feature/diagnose/doctor"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/shell"
@@ -76,6 +77,7 @@ type replacement struct {
 	printed    map[string]bool // messages that were printed, so that each appears once
 	clientURLs []string        // client URLs of the new member when it runs
 	newID      uint64
+	toldStart  bool // the command that starts the new member was printed
 }
 
 // membership is the state of the cluster with respect to the replacement.
@@ -188,8 +190,7 @@ func (r *replacement) step(ctx context.Context, client *clientv3.Client, s membe
 		r.printOnce("%s is gone already; waiting for the new member (%x) to catch up.", r.old, s.new.ID)
 		return false, r.ignoreTransient(r.change(ctx, client, promoteStep(s.new.ID)))
 	case s.new.Name == "":
-		r.printStartCommand(s)
-		return false, nil
+		return false, r.ignoreTransient(r.printStartCommand(ctx, client, s))
 	}
 	r.printOnce("Member %s (%x) runs; it gets the vote of %s (%x) when it has caught up.", s.new.Name, s.new.ID, r.old, s.old.ID)
 	return false, r.ignoreTransient(r.change(ctx, client, promoteStep(s.new.ID), removeStep(s.old.ID)))
@@ -308,15 +309,28 @@ func (r *replacement) add(ctx context.Context, client *clientv3.Client, s member
 	return nil
 }
 
-// printStartCommand prints how to start the new member.
-func (r *replacement) printStartCommand(s membership) {
-	line, files := (&shell.Member{Name: r.name, PeerURLs: r.urls, Cluster: s.members,
-		Certificates: r.connector.Spec.Secure.Cert != "" || r.connector.SecretFile != "", SecretFile: r.connector.SecretFile}).Command()
+// printStartCommand prints how to start the new member, once.
+func (r *replacement) printStartCommand(ctx context.Context, client *clientv3.Client, s membership) error {
+	if r.toldStart {
+		return nil
+	}
+	o, err := readSettings(ctx, client, r.connector.Timeout)
+	if err != nil {
+		return err
+	}
+	r.toldStart = true
+	certificates := r.connector.Spec.Secure.Cert != "" || r.connector.SecretFile != ""
+	if o != nil {
+		certificates = o.ClientCertificates // this client may show one that the members do not ask for
+	}
+	line, files := (&shell.Member{Name: r.name, PeerURLs: r.urls, Cluster: s.members, Shared: doctor.SharedFlags(o),
+		Certificates: certificates, SecretFile: r.connector.SecretFile}).Command()
 	note := ""
 	if files {
 		note = " with its certificates"
 	}
 	r.printOnce("Waiting for the new member. Start it on its machine, in an empty directory%s:\n\n  %s\n", note, line)
+	return nil
 }
 
 // printOnce prints a line, unless it was printed before.

@@ -165,6 +165,11 @@ const archiveLag = 5 * time.Minute
 
 // checkArchive reports from a member's metrics that the continuous archive lags or has gaps.
 func (f *facts) checkArchive(r *findingList, m *member) {
+	archives := func(other *member) bool { return other.details.GetArchives() || other.metrics.archiveTime.above(0) }
+	hasNone := m.details != nil && m.details.Archives != nil && !*m.details.Archives
+	if hasNone && !m.observer && slices.ContainsFunc(withoutObservers(f.responding()), archives) { // an observer never leads
+		r.add("archive-unset", m)
+	}
 	if last := m.metrics.archiveTime; last.above(0) {
 		if lag := time.Since(time.UnixMilli(int64(last.value * 1000))); lag > archiveLag {
 			r.add("archive-lags", m, "period", lag)

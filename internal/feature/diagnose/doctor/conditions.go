@@ -163,6 +163,9 @@ var memberConditions = []condition{
 	{"follow-fails", Warning, "The member at {endpoint} is the leader, and cannot reach the cluster that it follows.",
 		"\"holdfast follow status\" says why. Check that the endpoints of --follow answer, and that the certificate " +
 			"files and the user in the --follow-* flags are right.", nil},
+	{"archive-unset", Warning,
+		"The member at {endpoint} has no --archive, so nothing is archived while it is the leader.",
+		"Give it the same --archive as the other members, at its next start.", nil},
 	{"archive-lags", Warning, "The archive has nothing from the last {period}, according to {endpoint}.",
 		"\"holdfast archive\" shows which member writes it, and why that fails.", nil},
 	{"archive-gap", Warning, "The archive lacks changes that {endpoint} could not write in time: there {gaps} {when}.",

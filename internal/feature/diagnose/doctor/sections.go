@@ -89,7 +89,8 @@ var sections = []struct {
 		"key-missing", "directory-not-encrypted", "plain-copy", "plain-archive-line"}},
 	{"operations/encryption.md#when-a-key-fails", []string{
 		"key-failing", "only-recovery-key", "archive-key-missing", "archive-keys-damaged"}},
-	{"operations/backup.md#when-the-archive-fails", []string{"archive-fails", "archive-lags", "archive-gap"}},
+	{"operations/backup.md#when-the-archive-fails", []string{
+		"archive-fails", "archive-unset", "archive-lags", "archive-gap"}},
 	{"operations/backup.md#periodic-backups", []string{"backups-stopped"}},
 	{"operations/monitoring.md", []string{"no-metrics"}},
 	{"operations/monitoring.md#health-checks", []string{"not-ready"}},
