@@ -48,6 +48,7 @@ func (m *Member) addHTTPHandlers() error {
 		Write:        c.BrowserConsole == "write",
 		Cluster:      m.summary,
 		Launch:       m.startCommand,
+		ClientFlags:  m.flagsOfUser,
 		Repair:       m.repair,
 		Times:        m.core.Times(),
 	})

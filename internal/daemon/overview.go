@@ -6,10 +6,14 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"holdfast/internal/api/own/clusterapi"
@@ -20,6 +24,7 @@ import (
 	"holdfast/internal/feature/diagnose/logins"
 	"holdfast/internal/feature/diagnose/record"
 	"holdfast/internal/feature/recovery/backupsource"
+	"holdfast/internal/feature/recovery/objstore"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/parallel"
@@ -87,12 +92,29 @@ func (m *Member) summary(ctx context.Context, root bool) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	return doctor.Summarize(overviewapi.CopyFor(o, root), m.flagsOfUser("root")), nil
+}
+
+// flagsOfUser returns the flags with which a command connects to the member as a user.
+func (m *Member) flagsOfUser(name string) []string {
 	flags := m.ClientFlags()
-	// A root without a password uses a certificate, and --user would ask for a password instead.
-	if user := m.node.Auth().Snapshot().User("root"); o.AuthEnabled && user != nil && !user.NoPassword {
-		flags = append(flags, "--user=root")
+	// A user without a password has a certificate, and --user would ask for a password instead.
+	if user := m.node.Auth().Snapshot().User(name); m.server.Access.Authenticating() && user != nil && !user.NoPassword {
+		flags = append(flags, "--user="+name)
 	}
-	return doctor.Summarize(overviewapi.CopyFor(o, root), flags), nil
+	return flags
+}
+
+// sharedFlags returns MemberDetails.SharedFlags.
+func (m *Member) sharedFlags() []string {
+	flags := m.config.SharedFlags()
+	// A new member starts in another directory, where a relative path would name an archive of its own.
+	if i := slices.Index(flags, "--archive="+m.config.Archive); i >= 0 && m.config.Archive != "" {
+		if path, err := filepath.Abs(m.config.Archive); err == nil && !objstore.IsRemote(m.config.Archive) {
+			flags[i] = "--archive=" + path
+		}
+	}
+	return flags
 }
 
 // report returns this member's status for the overview of the cluster, as a
@@ -111,6 +133,7 @@ func (m *Member) report(ctx context.Context) ([]byte, error) {
 	if retention, revisions := m.config.Compaction(); revisions == 0 {
 		d.RetentionNanoseconds = int64(retention)
 	}
+	d.SharedFlags, d.Archives = m.sharedFlags(), new(m.config.Archive != "")
 	m.reportList(d)
 	m.services.Tenants.Report(d)
 	backups, _ := m.features.Record.Backups()
@@ -220,10 +243,23 @@ func (m *Member) fetchReport(ctx context.Context, id ident.MemberID, into *holdf
 
 // startCommand returns the command line that starts a member that was added to
 // the cluster. files reports that it needs certificate files.
-func (m *Member) startCommand(_ context.Context, name string, peerURLs []string) (command string, files bool, err error) {
+func (m *Member) startCommand(
+	ctx context.Context, name string, peerURLs []string, root bool,
+) (command string, files bool, err error) {
+	o, err := m.overview(ctx)
+	if err != nil {
+		return "", false, err
+	}
+	lists := func(r *holdfastpb.MemberReport) bool {
+		return slices.ContainsFunc(r.GetDetails().GetPeers(), func(url string) bool { return slices.Contains(peerURLs, url) })
+	}
+	if o.PeerList && !slices.ContainsFunc(o.Members, lists) { // the leader would never admit it
+		return "", false, status.Error(codes.FailedPrecondition, "this cluster uses --peers, and its list lacks this URL. "+
+			"Replace the old member's address in the list on every member, and start the new one with that list. It joins by itself")
+	}
 	members := m.node.Replica.Machine().Members()
 	fresh := shell.Member{Name: name, PeerURLs: peerURLs, Certificates: m.config.ClientCertificates(), SecretFile: m.config.SecretFile}
-	fresh.Anonymous = m.config.AllowAnonymous
+	fresh.Shared = doctor.SharedFlags(overviewapi.CopyFor(o, root))
 	for _, one := range members {
 		fresh.Cluster = append(fresh.Cluster, &pb.Member{ID: uint64(one.ID), Name: one.Name, PeerURLs: one.PeerURLs, ClientURLs: one.ClientURLs})
 	}

@@ -20,8 +20,9 @@ import (
 
 // Limits of the change events that a page gets.
 const (
-	maxEvents          = 200                    // in one message; of more, only the number is sent
+	maxEvents          = 500                    // in one message, as many as a page keeps; older ones are only counted
 	eventsInterval     = 250 * time.Millisecond // between messages
+	eventsPerSecond    = 800                    // a large message is followed by a longer interval
 	maxEventBytes      = 512                    // of each value
 	eventsWriteTimeout = 30 * time.Second       // for a browser that does not read
 )
@@ -29,15 +30,18 @@ const (
 // event is a change as pages show it.
 type event struct {
 	value
-	Deleted bool `json:"deleted,omitempty"`
+	Deleted  bool `json:"deleted,omitempty"`
+	revision int64
 }
 
 // eventBatch is one message to a page.
 type eventBatch struct {
 	Events   []event `json:"events,omitempty"`
-	LeftOut  int     `json:"leftOut,omitempty"` // changes beyond maxEvents
+	LeftOut  int     `json:"leftOut,omitempty"` // changes before Events, beyond maxEvents
+	Gap      string  `json:"gap,omitempty"`     // why an unknown number of changes is missing before them
 	Revision string  `json:"revision"`          // the last that the message covers
-	Error    string  `json:"error,omitempty"`   // why the watch has ended
+	Error    string  `json:"error,omitempty"`   // why the watch has ended; the page then tries again
+	Denied   bool    `json:"denied,omitempty"`  // trying again is of no use
 }
 
 // showChanges sends the changes of keys with a prefix over a WebSocket, because browsers open few
@@ -46,7 +50,7 @@ func (c *Console) showChanges(w http.ResponseWriter, r *http.Request, n *session
 	asked := r.URL.Query()
 	prefix, err := base64.RawURLEncoding.DecodeString(asked.Get("prefix"))
 	after, notNumber := strconv.ParseInt(asked.Get("after"), 10, 64)
-	if err != nil || notNumber != nil {
+	if err != nil || notNumber != nil || after < 0 || after+1 < 0 {
 		return nil, &httpError{http.StatusBadRequest, "The address of the watch is incomplete. Open the page again."}
 	}
 	select {
@@ -78,7 +82,7 @@ func (c *Console) showChanges(w http.ResponseWriter, r *http.Request, n *session
 	if reason != "" {
 		last, cancel := context.WithTimeout(open, time.Second)
 		defer cancel()
-		_ = send(last, conn, encode(eventBatch{Revision: "0", Error: reason}))
+		_ = send(last, conn, encode(eventBatch{Revision: "0", Error: reason, Denied: reason == mayNotRead}))
 	}
 	_ = conn.Close(websocket.StatusNormalClosure, "")
 	return nil, nil
@@ -97,7 +101,7 @@ func (c *Console) sendChanges(ctx context.Context, conn *websocket.Conn, sess *s
 		return err
 	}
 	defer permit.Close()
-	watch, seen, leave := sess.joinWatch(ctx, c.config.Conn, prefix, after)
+	watch, seen, leave := sess.joinWatch(ctx, &c.config, prefix, after)
 	defer leave()
 	ctx = permit.Context()
 	if hello := watch.initialMessage(seen); hello != nil {
@@ -142,9 +146,6 @@ func prefixRange(prefix []byte) (key, end []byte) {
 
 // cancelReason returns why the server has ended a watch.
 func cancelReason(r *pb.WatchResponse) string {
-	if r.CompactRevision > 0 {
-		return "The revision has been compacted. Resume to watch from the current revision."
-	}
 	if strings.Contains(r.CancelReason, rpctypes.ErrorDesc(rpctypes.ErrGRPCPermissionDenied)) {
 		return mayNotRead
 	}

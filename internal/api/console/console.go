@@ -18,6 +18,8 @@
 //	C7  A session that began without a quorum gets the overview and nothing else, and ends with the outage.
 //	C8  The manual needs no session and no quorum. A process renders it once, when it is first asked for,
 //	    and compresses each file once.
+//	C9  A page's call is refused if the session has another user than the one that the page shows, or if
+//	    that user has gained or lost the role root.
 //
 // Use:
 //
@@ -65,8 +67,10 @@ type Config struct {
 	// root says whether the user has that role.
 	Cluster func(ctx context.Context, root bool) (any, error)
 	// Launch returns the command that starts a member with this name and these peer URLs, which was
-	// added before, and whether it needs certificates.
-	Launch func(ctx context.Context, name string, peerURLs []string) (command string, files bool, err error)
+	// added before, and whether it needs certificates. Only for root does it have the members' other settings.
+	Launch func(ctx context.Context, name string, peerURLs []string, root bool) (command string, files bool, err error)
+	// ClientFlags returns the flags with which a command reaches the cluster as a user.
+	ClientFlags func(user string) []string
 	// Repair makes a member in quarantine fetch its state again.
 	Repair func(ctx context.Context, member uint64) error
 }
@@ -107,6 +111,7 @@ func New(c Config) *Console {
 	n.mux.Handle("POST /console/value", n.withSession(n.showValue))
 	n.mux.Handle("POST /console/yaml", n.withSession(n.checkYAML))
 	n.mux.Handle("POST /console/deleted", n.withSession(n.showDeleted))
+	n.mux.Handle("POST /console/undelete", n.withSession(n.undelete))
 	n.mux.Handle("POST /console/object", n.withSession(n.showObject))
 	n.mux.Handle("GET /console/value", n.withSession(n.downloadValue))
 	n.mux.Handle("GET /console/changes", n.withSession(n.showChanges))

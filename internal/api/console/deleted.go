@@ -2,83 +2,82 @@ package console
 
 import (
 	"context"
-	"encoding/json"
-	"errors"
-	"io"
 	"net/http"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"google.golang.org/protobuf/encoding/protojson"
 
-	"holdfast/internal/holdfastpb"
+	"holdfast/internal/feature/audit/undo"
 )
 
-// searchTime is how long one request looks for deleted keys. The page then offers to go on.
-const searchTime = 5 * time.Second
+const (
+	// searchTime is how long one request looks for deleted keys. The page then offers to go on.
+	searchTime = 5 * time.Second
+	// deletedPage is how many deleted keys one request lists.
+	deletedPage = 100
+)
 
-// showDeleted answers a request for versions with the newest deletions of keys that are still gone.
+// deletedKey is a row of the list. Its fields have the names of those in a holdfastpb.Version.
+type deletedKey struct {
+	Key         []byte    `json:"key"`
+	Revision    int64     `json:"revision,string"`
+	Time        int64     `json:"time,string"`
+	User        string    `json:"user"`
+	Certificate string    `json:"certificate"`
+	Address     string    `json:"address"`
+	Through     string    `json:"through"`
+	Cause       string    `json:"cause"`
+	Fate        undo.Fate `json:"fate"`
+}
+
+// deletedKeys is a page of the list. If More is set, a request with Revision and After gets the next one.
+type deletedKeys struct {
+	Versions []deletedKey `json:"versions"`
+	More     bool         `json:"more"`
+	Revision int64        `json:"revision,string"`
+	After    []byte       `json:"after"`
+	First    int64        `json:"first,string"`
+	Missing  string       `json:"missing"`
+}
+
+// showDeleted answers with the newest deletions of keys that are still gone. It leaves out the keys of locks, because
+// each release deletes one.
 func (c *Console) showDeleted(_ http.ResponseWriter, r *http.Request, n *session) (any, error) {
-	var body json.RawMessage
-	if err := c.decodeBody(r, &body); err != nil {
-		return nil, err
+	var asked struct {
+		Key, After []byte
+		RangeEnd   []byte `json:"range_end"`
+		Revision   int64  `json:",string"`
 	}
-	asked := &holdfastpb.VersionsRequest{}
-	if err := protojson.Unmarshal(body, asked); err != nil || asked.Limit < 1 || asked.Limit > 1000 || asked.Values {
-		return nil, &httpError{http.StatusBadRequest, "The request must ask for 1 to 1000 versions, without their values."}
+	if err := c.decodeBody(r, &asked); err != nil {
+		return nil, err
 	}
 	if !n.acquireCallSlot(r.Context()) {
 		return nil, errBusy
 	}
 	defer n.releaseCallSlot()
-	found, err := c.findDeleted(r.Context(), asked)
-	if err == nil {
-		body, err = protojson.Marshal(found)
-	}
-	return body, err
+	search := undo.Search{Conn: c.config.Conn, Key: asked.Key, RangeEnd: asked.RangeEnd,
+		Before: asked.Revision, After: asked.After, Deadline: time.Now().Add(searchTime)}
+	found := []deletedKey{}
+	err := search.Each(r.Context(), func(k undo.Key) error {
+		if k.Fate == undo.Lock {
+			return nil
+		}
+		// A search that goes on from an earlier page has not seen the newer changes.
+		v := k.Deletion
+		if exists, err := c.exists(r.Context(), v.Key); err != nil || exists {
+			return err
+		}
+		found = append(found,
+			deletedKey{v.Key, v.Revision, v.Time, v.User, v.Certificate, v.Address, v.Through, v.Cause, k.Fate})
+		if len(found) == deletedPage {
+			return undo.ErrPause
+		}
+		return nil
+	})
+	return deletedKeys{found, search.More, search.Before, search.After, search.First, search.Missing}, err
 }
 
-// findDeleted searches the history, newest first, for deletions of keys that are still gone. It stops at asked.Limit of
-// them, or after searchTime. If More is set, the last version of the result is the position after which the search goes
-// on, and need not be a deletion.
-func (c *Console) findDeleted(ctx context.Context, asked *holdfastpb.VersionsRequest) (*holdfastpb.VersionsResponse, error) {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	found, wanted, end := &holdfastpb.VersionsResponse{More: true}, int(asked.Limit), time.Now().Add(searchTime)
-	seen := map[string]bool{} // deleted keys that were examined
-	for asked.Limit = 10000; found.More; {
-		if asked.Revision != 0 && time.Now().After(end) {
-			found.Versions = append(found.Versions, &holdfastpb.Version{Key: asked.After, Revision: asked.Revision})
-			break
-		}
-		stream, err := holdfastpb.NewHistoryClient(c.config.Conn).Versions(ctx, asked)
-		for err == nil {
-			var part *holdfastpb.VersionsResponse
-			if part, err = stream.Recv(); err != nil {
-				break
-			}
-			for _, v := range part.Versions {
-				if asked.Revision, asked.After = v.Revision, v.Key; !v.Deleted || seen[string(v.Key)] {
-					continue
-				}
-				seen[string(v.Key)] = true
-				now, err := pb.NewKVClient(c.config.Conn).Range(ctx, &pb.RangeRequest{Key: v.Key, CountOnly: true, Serializable: true})
-				if err != nil {
-					return nil, err
-				}
-				if now.Count == 0 {
-					found.Versions = append(found.Versions, v)
-				}
-				if len(found.Versions) == wanted {
-					found.More = true
-					return found, nil
-				}
-			}
-			found.More, found.First, found.Missing = part.More, part.First, part.Missing
-		}
-		if !errors.Is(err, io.EOF) {
-			return nil, err
-		}
-	}
-	return found, nil
+func (c *Console) exists(ctx context.Context, key []byte) (bool, error) {
+	now, err := pb.NewKVClient(c.config.Conn).Range(ctx, &pb.RangeRequest{Key: key, CountOnly: true, Serializable: true})
+	return now.GetCount() > 0, err
 }

@@ -70,7 +70,7 @@ func (c *Console) changeMembers(_ http.ResponseWriter, r *http.Request, n *sessi
 }
 
 // showLaunch answers with the command that starts a new member, and whether it needs certificate files.
-func (c *Console) showLaunch(_ http.ResponseWriter, r *http.Request, _ *session) (any, error) {
+func (c *Console) showLaunch(_ http.ResponseWriter, r *http.Request, n *session) (any, error) {
 	var asked struct {
 		Name     string
 		PeerURLs []string
@@ -78,7 +78,7 @@ func (c *Console) showLaunch(_ http.ResponseWriter, r *http.Request, _ *session)
 	if err := c.decodeBody(r, &asked); err != nil {
 		return nil, err
 	}
-	command, files, err := c.config.Launch(r.Context(), asked.Name, asked.PeerURLs)
+	command, files, err := c.config.Launch(r.Context(), asked.Name, asked.PeerURLs, c.sessionInfo(r, n).Root)
 	return map[string]any{"command": command, "files": files}, err
 }
 

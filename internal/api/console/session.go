@@ -3,7 +3,10 @@ package console
 import (
 	"context"
 	"crypto/rand"
+	"crypto/sha256"
+	"encoding/hex"
 	"errors"
+	"fmt"
 	"maps"
 	"net/http"
 	"slices"
@@ -18,6 +21,7 @@ import (
 
 	"holdfast/internal/api/access"
 	"holdfast/internal/api/server"
+	"holdfast/internal/lib/shell"
 )
 
 // Limits of sessions.
@@ -118,6 +122,10 @@ func (s *sessions) remove(handle string) {
 // errSignIn is the answer to a request without a valid session.
 var errSignIn = &httpError{http.StatusUnauthorized, "Sign in first: the session has ended."}
 
+// errOtherUser is the answer to a page that was made for another identity. Like errSignIn, it makes the page ask for
+// its session again.
+var errOtherUser = &httpError{http.StatusUnauthorized, "Nothing was done, because the session's user or rights have changed."}
+
 // errOutage is the answer to a session that began without a quorum, if it asks for more than the overview.
 var errOutage = &httpError{http.StatusServiceUnavailable, "This member has no quorum, so this session shows only the health of the cluster. The Overview page says what to do."}
 
@@ -215,6 +223,25 @@ type sessionInfo struct {
 	Root    bool   `json:"root"`    // it may read events
 	Editing bool   `json:"editing"`
 	Outage  bool   `json:"outage"` // the password was checked without a quorum, so only the overview is shown
+	// Identity stands for User, Root and Outage. Pages send it back in identityHeader.
+	Identity string `json:"identity"`
+	// Flags and RootFlags end the commands that pages show, for this user and for root. They are quoted for a shell.
+	Flags     string `json:"flags"`
+	RootFlags string `json:"rootFlags"`
+}
+
+// identityHeader says for whom a page was made. All tabs of a browser share the cookie, so that alone does not tell.
+const identityHeader = "Console-Identity"
+
+// isRoot reports whether a session's user may administer the cluster.
+func (c *Console) isRoot(n *session, user string) bool {
+	return n.outage == nil && c.config.Server.Access.IsAdmin(user)
+}
+
+// identity returns what a page must not outlast (C9), in a form that fits into a header. It is no secret.
+func (c *Console) identity(n *session, user string) string {
+	sum := sha256.Sum256(fmt.Appendf(nil, "%q %t %t", user, c.isRoot(n, user), n.outage != nil))
+	return hex.EncodeToString(sum[:16])
 }
 
 func (c *Console) sessionInfo(r *http.Request, n *session) sessionInfo {
@@ -222,7 +249,11 @@ func (c *Console) sessionInfo(r *http.Request, n *session) sessionInfo {
 	v := sessionInfo{Member: c.config.Name, ID: c.config.ID, Version: server.Version, SignIn: !ok}
 	if ok {
 		v.User, v.Signed, v.MayEdit, v.Editing = name, n.login != nil, c.mayEdit(r), n.editing.Load()
-		v.Root = n.outage == nil && c.config.Server.Access.IsAdmin(name)
+		v.Root, v.Identity = c.isRoot(n, name), c.identity(n, name)
+		v.Flags = shell.Command(c.config.ClientFlags(name)...)
+		if v.RootFlags = v.Flags; !v.Root {
+			v.RootFlags = shell.Command(c.config.ClientFlags("root")...)
+		}
 	}
 	if ok && n.outage != nil {
 		v.Signed, v.MayEdit, v.Outage = true, false, true
@@ -317,8 +348,12 @@ func (c *Console) setEditing(_ http.ResponseWriter, r *http.Request, n *session)
 func (c *Console) withSession(serve endpoint) endpoint {
 	return func(w http.ResponseWriter, r *http.Request, _ *session) (any, error) {
 		_, n := c.sessionOf(r)
-		if _, ok := c.user(r, n); !ok || n == nil {
+		name, ok := c.user(r, n)
+		if !ok || n == nil {
 			return nil, errSignIn
+		}
+		if shown := r.Header.Get(identityHeader); shown != "" && shown != c.identity(n, name) {
+			return nil, errOtherUser
 		}
 		if n.outage != nil && r.URL.Path != healthPath && r.URL.Path != clusterPath {
 			return nil, errOutage

@@ -3,15 +3,8 @@ package console
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"strconv"
 	"sync"
-	"time"
-
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/mvccpb"
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/status"
 )
 
 // sharedWatch is a watch and its recent messages. All pages of a session that show the changes of
@@ -39,7 +32,7 @@ const maxRecentMessages = 16
 
 // joinWatch returns the shared watch for the changes of a prefix after a revision; 0 means from now on.
 // seen is the number of its messages that the page skips. The caller must call leave at the end.
-func (n *session) joinWatch(ctx context.Context, conn grpc.ClientConnInterface, prefix []byte, after int64) (watch *sharedWatch, seen int, leave func()) {
+func (n *session) joinWatch(ctx context.Context, config *Config, prefix []byte, after int64) (watch *sharedWatch, seen int, leave func()) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	watch = n.mu.sharedWatches[string(prefix)]
@@ -52,7 +45,7 @@ func (n *session) joinWatch(ctx context.Context, conn grpc.ClientConnInterface, 
 		watch, seen = &sharedWatch{stop: stop}, 0
 		watch.mu.startRevision, watch.mu.more = after, make(chan struct{})
 		n.mu.sharedWatches[string(prefix)] = watch
-		go watch.run(ctx, conn, prefix, after)
+		go watch.run(ctx, config, prefix, after)
 	}
 	watch.pages++
 	return watch, seen, func() {
@@ -134,88 +127,5 @@ func (f *sharedWatch) publish(h eventBatch, revision int64) {
 	f.mu.more = nil
 	if h.Error == "" {
 		f.mu.more = make(chan struct{})
-	}
-}
-
-// run watches until the last page has left or the watch ends.
-func (f *sharedWatch) run(ctx context.Context, conn grpc.ClientConnInterface, prefix []byte, after int64) {
-	defer f.stop()
-	last, err := f.watch(ctx, conn, prefix, after)
-	f.publish(eventBatch{Error: status.Convert(err).Message()}, last)
-}
-
-// watch watches the keys with prefix after a revision, and publishes their changes to the pages until the watch ends.
-// It returns the last revision reached, and the reason for the end.
-func (f *sharedWatch) watch(ctx context.Context, conn grpc.ClientConnInterface, prefix []byte, after int64) (last int64, err error) {
-	last = after
-	stream, err := pb.NewWatchClient(conn).Watch(ctx)
-	if err != nil {
-		return last, err
-	}
-	key, end := prefixRange(prefix)
-	create := &pb.WatchCreateRequest{Key: key, RangeEnd: end, Fragment: true}
-	if after > 0 {
-		create.StartRevision = after + 1
-	}
-	if err := stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: create}}); err != nil {
-		return last, err
-	}
-	responses := make(chan *pb.WatchResponse)
-	failed := make(chan error, 1)
-	go func() {
-		for {
-			response, err := stream.Recv()
-			if err != nil {
-				failed <- err
-				return
-			}
-			select {
-			case responses <- response:
-			case <-ctx.Done():
-				return
-			}
-		}
-	}()
-	return f.batchEvents(ctx, responses, failed, last)
-}
-
-// batchEvents publishes the collected events every eventsInterval, until the watch ends. last is the revision reached.
-func (f *sharedWatch) batchEvents(ctx context.Context, responses <-chan *pb.WatchResponse, failed <-chan error, last int64) (int64, error) {
-	var next eventBatch
-	var due <-chan time.Time
-	for {
-		select {
-		case <-ctx.Done():
-			return last, ctx.Err()
-		case err := <-failed:
-			return last, err
-		case response := <-responses:
-			if response.Canceled {
-				return last, errors.New(cancelReason(response))
-			}
-			if response.Created && last == 0 {
-				last = response.Header.Revision
-			}
-			for _, e := range response.Events {
-				if len(next.Events) == maxEvents {
-					next.LeftOut++
-					continue
-				}
-				next.Events = append(next.Events, event{newValue(e.Kv, maxEventBytes, e.Kv.ModRevision), e.Type == mvccpb.DELETE})
-			}
-			if n := len(response.Events); n > 0 && !response.Fragment {
-				last = response.Events[n-1].Kv.ModRevision
-			}
-			if due == nil {
-				due = time.After(eventsInterval)
-				if response.Created {
-					due = time.After(0) // the page says that it watches
-				}
-			}
-		case <-due:
-			due = nil
-			f.publish(next, last)
-			next = eventBatch{}
-		}
 	}
 }

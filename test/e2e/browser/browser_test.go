@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -125,6 +126,43 @@ func (p *process) open(t testing.TB, options ...chromedp.ContextOption) *window 
 		}
 	})
 	return w
+}
+
+// newTab opens another tab, which has the cookies of w.
+func (w *window) newTab() *window {
+	w.t.Helper()
+	tab := (&process{ctx: w.ctx}).open(w.t)
+	tab.expect = slices.Clone(w.expect)
+	return tab
+}
+
+// lacks waits until a text is nowhere in the page, not even hidden.
+func (w *window) lacks(text string) {
+	w.t.Helper()
+	w.until("!document.body.textContent.includes(" + quote(text) + ")")
+}
+
+// hasRows waits until the page's tables show so many rows.
+func (w *window) hasRows(n int) {
+	w.t.Helper()
+	w.until(fmt.Sprint("document.querySelectorAll('tbody tr:not([hidden])').length === ", n))
+}
+
+// refresh makes the page ask for now what it asks for every few seconds.
+func (w *window) refresh() {
+	w.t.Helper()
+	w.until("document.dispatchEvent(new Event('visibilitychange'))")
+}
+
+// breaks makes the next request to a path fail as a lost connection does: before it is sent, or after its answer.
+func (w *window) breaks(path string, sent bool) {
+	w.t.Helper()
+	w.until(fmt.Sprintf(`(real => window.fetch = async (url, options) => {
+		if (!url.endsWith(%s)) return real(url, options)
+		window.fetch = real
+		if (%t) await real(url, options)
+		throw new TypeError('Failed to fetch')
+	})(window.fetch)`, quote(path), sent))
 }
 
 // expects names a complaint of the browser that belongs to the test.

@@ -27,7 +27,7 @@ func TestDeletedKey(t *testing.T) {
 	w := open(t)
 	w.expects("404")
 	w.visit(at + "#/history//shop/?deleted")
-	w.sees("holdfast undelete --prefix /shop/ --at=2")
+	w.sees("holdfast undelete --prefix /shop/ --since=3")
 	w.press("Editing")
 	w.press("/shop/price")
 	w.sees("holdfast undelete /shop/price")

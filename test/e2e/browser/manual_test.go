@@ -154,6 +154,8 @@ func (w *window) usesManual() {
 		w.types("[name=q]", pasted)
 		w.until("document.querySelector('.results mark')?.innerText.includes(" + quote(phrase) + ")")
 	}
+	w.types("[name=q]", "restore")
+	w.until("document.querySelector('.results a')?.href.includes('/backup.html')")
 	w.types("[name=q]", "Majority lost")
 	w.follows(".results li:first-child a")
 	w.showsSection("The majority is lost for good")

@@ -17,7 +17,7 @@ import (
 )
 
 // members starts a cluster of three members, each a process.
-func members(t testing.TB) []*servertest.Server {
+func members(t testing.TB, flags ...string) []*servertest.Server {
 	t.Helper()
 	var list []*servertest.Server
 	var initial []string
@@ -30,7 +30,7 @@ func members(t testing.TB) []*servertest.Server {
 	for i, peer := range peers {
 		name := fmt.Sprintf("m%d", i+1)
 		list = append(list, servertest.NewMember(t, servertest.Member{Name: name, DataDir: filepath.Join(t.TempDir(), name), Client: "http://" + servertest.FreeAddress(t), Peer: peer,
-			Flags: []string{"--initial-advertise-peer-urls=" + peer, "--initial-cluster=" + strings.Join(initial, ","), "--console=write", "--bcrypt-cost=4"}}))
+			Flags: append([]string{"--initial-advertise-peer-urls=" + peer, "--initial-cluster=" + strings.Join(initial, ","), "--console=write", "--bcrypt-cost=4"}, flags...)}))
 	}
 	for _, m := range list {
 		m.Launch()
@@ -66,9 +66,11 @@ func corruptStore(t testing.TB, path string) {
 }
 
 // TestRepairAndReplace: the page Cluster repairs a member whose data differs, and replaces one that
-// is gone by a new one, with the command that it shows.
+// is gone by a new one, with the command that it shows. That has the settings of the others, and the
+// page Backups warns of a member that was started without their archive.
 func TestRepairAndReplace(t *testing.T) {
-	list := members(t)
+	archive := "--archive=" + t.TempDir()
+	list := members(t, archive)
 	client, err := clientv3.New(clientv3.Config{Endpoints: []string{list[0].Endpoint()}})
 	if err != nil {
 		t.Fatal(err)
@@ -101,6 +103,9 @@ func TestRepairAndReplace(t *testing.T) {
 	w.sees("Start m4 on its machine")
 	command := value[string](w, "document.querySelector('dialog pre').innerText")
 	w.press("Close")
+	if !strings.Contains(command, archive) || !strings.Contains(command, "--bcrypt-cost=4") || strings.Contains(command, "--data-dir") {
+		t.Errorf("the command is %s", command)
+	}
 	var flags []string
 	for _, word := range strings.Fields(command) {
 		if strings.HasPrefix(word, "--initial") {
@@ -125,6 +130,8 @@ func TestRepairAndReplace(t *testing.T) {
 	}
 	w.visit(list[0].Endpoint() + "/#/load")
 	w.until("['m1', 'm2', 'm4'].every(m => document.querySelector('[aria-label=Members]')?.innerText.includes(m))")
+	w.press("Backups")
+	w.sees("m4 has no --archive")
 }
 
 // A member that has diverged may have the only copy of some writes. The page Cluster says so, and offers no repair.

@@ -21,6 +21,7 @@ func TestNamesInFindings(t *testing.T) {
 	w := open(t)
 	w.visit(list[0].Endpoint())
 	w.sees("also m")
+	w.until("document.querySelector('.verdict').innerText.includes('--unsafe-no-fsync')")
 	w.press("Cluster")
 	w.sees("The member m0 runs with --unsafe-no-fsync")
 	w.sees("The member m1 runs with --unsafe-no-fsync")

@@ -2,13 +2,13 @@
 import { el } from './dom.js'
 import * as api from './api.js'
 import { ask, textField } from './form.js'
-import { bytesOf, end, name, range, shown } from './text.js'
+import { account, bytesOf, end, name, range, raw } from './text.js'
 
 /** @typedef {{permType?: string, key?: string, range_end?: string}} Permission as the API has it */
 /** @typedef {() => unknown} Done */
 
 /** @param {string} text a user or a role */
-const named = text => el('strong', {}, el('bdi', {}, shown(text)))
+const named = text => el('strong', {}, account(text))
 
 /** @param {string} user */
 const isMe = user => user === api.session.user
@@ -30,6 +30,8 @@ const lockOut = consequence => el('fieldset', { class: 'warning', role: 'alert' 
 /** @type {(part: HTMLFieldSetElement, on: boolean) => void} offer shows a part of a form, or takes it out of the form. */
 const offer = (part, on) => { part.hidden = part.disabled = !on }
 
+const maxPasswordBytes = 72 // bcrypt takes no more
+
 /** passwordFields asks for a new password twice. */
 function passwordFields() {
   const [first, second] = ['password', 'repeated'].map(field => el('input', { type: 'password', name: field, autocomplete: 'new-password', required: true }))
@@ -37,6 +39,8 @@ function passwordFields() {
     element: el('fieldset', {}, labelled('Password', first), labelled('Repeat the password', second)),
     value() {
       if (first.value !== second.value) throw new Error('The two passwords differ.')
+      const bytes = raw(first.value).length
+      if (bytes > maxPasswordBytes) throw new Error(`A password can have at most ${maxPasswordBytes} bytes, and this one has ${bytes}.`)
       return first.value
     },
   }
@@ -52,7 +56,7 @@ function roleBoxes(all, granted) {
   const boxes = new Map([...new Set([...all, ...granted, 'root'])].map(role => [role, el('input', { type: 'checkbox', checked: has.has(role) })]))
   return {
     root: boxes.get('root'),
-    element: el('fieldset', { class: 'choices' }, el('legend', {}, 'Roles'), [...boxes].map(([role, box]) => checkbox(box, shown(role)))),
+    element: el('fieldset', { class: 'choices' }, el('legend', {}, 'Roles'), [...boxes].map(([role, box]) => checkbox(box, account(role)))),
     /**
      * apply makes the calls that are still missing, so it can be repeated after an error. The role root goes last, because the others need it.
      * @param {string} user
@@ -73,10 +77,10 @@ export function addUser(roles, done) {
   const password = passwordFields()
   const none = el('input', { type: 'checkbox', onchange: () => offer(password.element, !none.checked) })
   const boxes = roleBoxes(roles, [])
-  const account = el('fieldset', {}, labelled('Name', user), checkbox(none, 'No password: the user has a client certificate'), password.element)
-  ask('Add a user', { body: [account, boxes.element], label: 'Add user', done, async go() {
-    if (!account.disabled) await api.call('auth/user/add', none.checked ? { name: user.value, options: { no_password: true } } : { name: user.value, password: password.value() })
-    account.disabled = true // the user exists, even if a role fails
+  const login = el('fieldset', {}, labelled('Name', user), checkbox(none, 'No password: the user has a client certificate'), password.element)
+  ask('Add a user', { body: [login, boxes.element], label: 'Add user', done, async go() {
+    if (!login.disabled) await api.call('auth/user/add', none.checked ? { name: user.value, options: { no_password: true } } : { name: user.value, password: password.value() })
+    login.disabled = true // the user exists, even if a role fails
     await boxes.apply(user.value).catch(error => {
       done()
       throw new Error('The user was added, but not all roles were granted. ' + error.message)
@@ -84,8 +88,9 @@ export function addUser(roles, done) {
   } })
 }
 
-/** @type {(user: string, granted: string[], roles: string[], done: Done) => void} */
-export function editRoles(user, granted, roles, done) {
+/** @type {(user: string, done: Done) => Promise<void>} editRoles reads the roles anew, because the list on the page may be some seconds old. */
+export async function editRoles(user, done) {
+  const [{ roles: granted = [] }, { roles = [] }] = await Promise.all([api.call('auth/user/get', { name: user }), api.call('auth/role/list')])
   const boxes = roleBoxes(roles, granted)
   const question = lockOut('You are removing the role root from yourself. You can then no longer manage users, roles or members, and cannot undo this.')
   offer(question, false)

@@ -26,19 +26,37 @@ export function setStale(to) {
 }
 
 /** @param {string} path of a request */
-const mayChange = path => /^(members|repair|v3\/(kv\/(txn|deleterange)|lease\/revoke|maintenance\/alarm|auth\/\w+\/(?!get|list)))/.test(path)
+const mayChange = path => /^(members|repair|undelete|v3\/(kv\/(txn|deleterange)|lease\/revoke|maintenance\/alarm|auth\/\w+\/(?!get|list)))/.test(path)
 
-function changed(to) {
+// Questions about the session are numbered, so that a late answer does not replace a newer one.
+let asked = 0
+let answered = 0
+
+// All tabs of a browser have one session. The tab that changes it tells the others.
+const tabs = new BroadcastChannel('session')
+tabs.onmessage = ({ data }) => {
+  if (data === 'signed out') signedOut() // at once, because the member may not answer
+  load().catch(() => {}) // the member refuses this tab's calls if they are another user's
+}
+
+/** @type {(to: object, question?: number) => object} */
+function changed(to, question = ++asked) {
+  if (question < answered) return session
+  answered = question
+  if (JSON.stringify(to) === JSON.stringify(session)) return session
   session = to
   watchers.forEach(f => f(to))
   return to
 }
 
-async function request(method, path, body, signal) {
+const signedOut = () => changed({ member: session.member, id: session.id, version: session.version, signIn: true, signedOut: true })
+
+async function request(method, path, body, signal, repeated = false) {
+  const { identity } = session
   let response
   try {
     response = await fetch('/console/' + path, {
-      method, signal, headers: body === undefined ? {} : { 'Content-Type': 'application/json' },
+      method, signal, headers: { ...body && { 'Content-Type': 'application/json' }, ...identity && { 'Console-Identity': identity } },
       body: body === undefined ? undefined : JSON.stringify(body),
     })
   } catch (error) {
@@ -47,10 +65,19 @@ async function request(method, path, body, signal) {
   if (response.ok) return response
   const error = new Error(describe(await response.text().catch(() => ''), response.status, mayChange(path)))
   error.status = response.status
-  // A session ends by itself after a while, and with it the user's right to call.
-  if (response.status === 401 && !path.startsWith('session')) changed({ ...await json(request('GET', 'session')), ended: true, wasOutage: session.outage })
+  if (response.status === 401 && !path.startsWith('session')) {
+    // The member has done nothing. A browser that needs no password has a new session now, and goes on as the same user.
+    await load()
+    if (!repeated && identity && session.identity === identity) return request(method, path, body, signal, true)
+  }
   throw error
 }
+
+/**
+ * isUndecided reports whether a change that has failed may have been made nevertheless.
+ * @param {Error & {status?: number}} error
+ */
+export const isUndecided = error => !(error.status >= 400 && error.status < 500)
 
 /**
  * describe returns a sentence for the body of a failed request. That is the JSON of a call or of a stream, a sentence, or a proxy's page.
@@ -88,13 +115,33 @@ function lost(error) {
 
 const json = async response => (await response).json().catch(lost)
 
-export const load = async () => changed(await json(request('GET', 'session')))
-export const signIn = async (user, password) => changed(await json(request('POST', 'session', { user, password })))
-export const signOut = async () => {
-  await request('DELETE', 'session', {})
-  return load()
+export async function load() {
+  const question = ++asked
+  return changed(await json(request('GET', 'session')), question)
 }
-export const allowEditing = async on => changed(await json(request('POST', 'editing', { on })))
+
+/** @type {(path: string, body: object) => Promise<void>} changeSession changes the session of all tabs. */
+async function changeSession(path, body) {
+  changed(await json(request('POST', path, body)))
+  tabs.postMessage('changed')
+}
+
+export const signIn = (user, password) => changeSession('session', { user, password })
+export const allowEditing = on => changeSession('editing', { on })
+
+// startEditing is for a button that says so. A session that has replaced an expired one is read-only.
+export const startEditing = async () => session.editing || allowEditing(true)
+
+const signOutTimeout = 10000 // ms
+
+export async function signOut() {
+  await request('DELETE', 'session', {}, AbortSignal.timeout(signOutTimeout)).catch(error => {
+    throw new Error('You may still be signed in. ' + error.message + ' Closing the browser also signs you out.')
+  })
+  tabs.postMessage('signed out')
+  signedOut()
+  await load().catch(() => {}) // a certificate may name another user
+}
 
 // send asks the console itself, which answers with what the API has not.
 export const send = (path, body = {}, signal) => json(request('POST', path, body, signal))

@@ -3,6 +3,7 @@ import { button, el, fill, problem } from './dom.js'
 import * as api from './api.js'
 import { backups } from './backups.js'
 import { cluster } from './cluster.js'
+import { form } from './form.js'
 import { healthBanner, healthMark } from './health.js'
 import { history } from './history.js'
 import { keys } from './keys.js'
@@ -10,8 +11,9 @@ import { leases } from './leases.js'
 import { live } from './live.js'
 import { load } from './load.js'
 import { overview } from './overview.js'
-import { leaving, mayLeave, onNavigate } from './route.js'
+import { amend, leaving, onNavigate, unsaved } from './route.js'
 import { space } from './space.js'
+import { account } from './text.js'
 import { users } from './users.js'
 
 // Each page is made by a function of what follows its name in the address. It returns an element, or an element and a function that is
@@ -35,7 +37,8 @@ const bar = el('header')
 const menu = button('Menu', () => expandMenu(menu.ariaExpanded !== 'true'), { class: 'menu', 'aria-expanded': 'false' })
 let leave = () => {}
 let shownPage = ''
-let shownTo = null // the user whom the page was made for; null before there is one
+/** @type {{user: string, identity: string, outage: boolean} | null} The session that the page was made for. */
+let shownTo = null
 
 /** @param {boolean} expanded */
 function expandMenu(expanded) {
@@ -52,7 +55,11 @@ function address() {
 }
 
 function show() {
-  if (api.session.signIn) return
+  if (api.session.signIn) {
+    if (!shownTo) return
+    drop() // a hidden edit that the user has chosen to leave
+    return askAgain()
+  }
   document.querySelectorAll('dialog').forEach(d => d.close())
   leave()
   const [name, rest] = address()
@@ -91,7 +98,7 @@ function frame(s) {
         offered().map(([name, title]) => el('a', { href: '#/' + name }, title))),
       el('div', { class: 'who' },
         s.mayEdit ? toggle(s) : el('span', { class: 'dim', title: 'Start the member with --console=write to change data here.' }, 'Read-only'),
-        s.user ? el('span', { class: 'user' }, s.user) : null,
+        s.user ? el('span', { class: 'user' }, account(s.user)) : null,
         s.signed ? button('Sign out', leaving(api.signOut), { class: 'quiet' }) : null),
     ],
     el('a', { class: 'manual', href: '/console/manual/', target: '_blank' }, 'Manual'))
@@ -106,58 +113,72 @@ const toggle = s => button('Editing', async () => {
 
 // signIn is a form for a user and a password.
 function signIn(reason) {
-  const user = el('input', { name: 'user', autocomplete: 'username', required: true, autocapitalize: 'none', spellcheck: 'false', value: shownTo ?? '' })
+  const user = el('input', { name: 'user', autocomplete: 'username', required: true, autocapitalize: 'none', spellcheck: 'false', value: shownTo?.user ?? '' })
   const password = el('input', { name: 'password', type: 'password', autocomplete: 'current-password', required: true })
-  const said = el('div', { 'aria-live': 'assertive' })
-  const go = el('button', { class: 'first' }, 'Sign in')
-  return el('form', {
-    class: 'sign-in',
-    onsubmit: async event => {
-      event.preventDefault()
-      if (go.getAttribute('aria-disabled')) return
-      go.setAttribute('aria-disabled', 'true')
-      fill(said)
-      try {
-        await api.signIn(user.value, password.value)
-      } catch (error) {
-        fill(said, problem(error.status === 401 ? new Error('No user has this name and password. Check both and try again.') : error))
-        if (error.status === 401) password.value = ''
-        password.focus()
-      }
-      go.removeAttribute('aria-disabled')
-    },
-  },
-  el('h1', {}, 'Sign in'), el('p', { class: 'dim' }, reason), el('label', {}, 'User', user), el('label', {}, 'Password', password), said, go)
+  const made = form({
+    body: [el('h1', {}, 'Sign in'), el('p', { class: 'dim' }, reason), el('label', {}, 'User', user), el('label', {}, 'Password', password)],
+    submit: el('button', { class: 'first' }, 'Sign in'),
+    go: () => api.signIn(user.value, password.value).catch(error => {
+      password.focus()
+      if (error.status !== 401) throw error
+      password.value = ''
+      throw new Error('No user has this name and password. Check both and try again.')
+    }),
+  })
+  made.className = 'sign-in'
+  return made
+}
+
+// drop removes all that was read for a user: the page and its dialogs.
+function drop() {
+  leave()
+  leave = () => {}
+  for (const open of document.querySelectorAll('dialog')) {
+    open.close()
+    open.remove()
+  }
+  fill(main)
+}
+
+// forgetUser also takes the keys out of the address, because the next user may not be allowed to know their names.
+function forgetUser() {
+  drop()
+  if (shownTo) amend('#/' + shownPage)
+  shownTo = null
+}
+
+// askAgain asks the user of a session that has ended by itself to sign in. An unsaved edit waits, hidden, until that user is back.
+function askAgain() {
+  if (document.querySelector('dialog.again')) return
+  const kept = unsaved(document.body)
+  if (!kept) drop()
+  const reason = shownTo.outage ? 'The session for the outage has ended, usually because the quorum is back. Sign in again.'
+    : 'Your session has ended. Sign in again to continue.' + (kept ? ' Unsaved edits are kept for the same user.' : '')
+  const again = el('dialog', {
+    class: 'again', 'aria-label': 'Sign in', oncancel: e => e.preventDefault(), onclose: () => again.isConnected && again.showModal(),
+  }, signIn(reason))
+  document.body.append(again)
+  again.showModal()
+}
+
+// askFirst shows the form for signing in as the page.
+function askFirst() {
+  if (main.querySelector('.sign-in')) return // the user may be typing
+  forgetUser()
+  document.title = 'Sign in – Holdfast'
+  fill(main, signIn('With a user of this cluster.'))
+  main.querySelector('input').focus()
 }
 
 api.whenSession(s => {
-  const above = document.querySelector('dialog.again')
-  if (s.signIn && shownTo !== null && s.ended) {
-    // What was being written stays below until the user is back.
-    if (above) return
-    const again = el('dialog', { class: 'again', 'aria-label': 'Sign in', oncancel: e => e.preventDefault(), onclose: () => again.isConnected && again.showModal() }, signIn(s.wasOutage ? 'The session for the outage has ended, usually because the quorum is back. Sign in again.'
-      : 'Your session has ended. Sign in again to continue. Unsaved edits are kept.'))
-    document.body.append(again)
-    again.showModal()
-    return
-  }
-  above?.remove()
   frame(s)
-  if (s.signIn) {
-    if (main.querySelector('.sign-in')) return // a request from before the sign-out has failed; the user may be typing
-    leave()
-    leave = () => {}
-    shownTo = null
-    document.title = 'Sign in – Holdfast'
-    fill(main, signIn('With a user of this cluster.'))
-    main.querySelector('input').focus()
-    return
-  }
-  if (shownTo !== s.user) {
-    shownTo = s.user
-    mayLeave().then(yes => yes && show())
-  } else if (shownPage === 'overview' && address()[0] !== shownPage) show() // the address named a page that had to wait for the quorum
+  if (s.signIn) return shownTo && !s.signedOut ? askAgain() : askFirst()
+  document.querySelector('dialog.again')?.remove()
+  if (shownTo?.user !== s.user) forgetUser()
+  else if (shownTo.identity !== s.identity && !unsaved(document.body)) drop()
+  shownTo = s
   document.dispatchEvent(new Event('editing'))
+  if (!main.childElementCount) show()
 })
 onNavigate(show)
 document.body.append(bar, healthBanner, main)

@@ -1,8 +1,9 @@
 // What can be restored, and how: the last backup beside the archive.
 import { el, fill, problem } from './dom.js'
 import * as api from './api.js'
+import { advice } from './overview.js'
 import { renew, repeat } from './repeat.js'
-import { count, lasting, plural, when } from './text.js'
+import { count, lasting, plural, shown, when } from './text.js'
 
 /**
  * What the members know of backups. Times are seconds since 1970.
@@ -15,7 +16,7 @@ export function backups() {
     try {
       const c = await api.send('cluster')
       const revision = Math.max(0, ...c.members.map(m => Number(m.revision || 0)))
-      renew(place, lastBackup(c.backups, revision), archive(c.backups, revision))
+      renew(place, lastBackup(c.backups, revision), archive(c.backups, revision, c.findings.filter(f => f.id.startsWith('archive-'))))
     } catch (error) {
       fill(place, problem(error))
     }
@@ -42,16 +43,16 @@ function lastBackup(b, revision) {
       el('dl', { class: 'facts' }, fact('Ran', b.ran ? moment(b.ran) : 'unknown since a restart'), fact('Up to revision', count(b.revision)), b.time ? fact('Newest change in it', moment(b.time)) : null, behind(b.revision, revision)),
       el('p', { class: 'dim' }, 'The cluster records when a backup was stored, but cannot see its files. List the directory to check them.'),
     ] : el('p', { class: b.archive ? 'dim' : 'warning' }, 'No backup is recorded.', b.archive ? '' : ' Take one now, and schedule it.'),
-    command('Take a backup', 'holdfast backup DIRECTORY --endpoints=ENDPOINTS'),
+    command('Take a backup', 'holdfast backup DIRECTORY ' + api.session.rootFlags),
     command('List and restore', 'holdfast backup list DIRECTORY\nholdfast restore DIRECTORY --data-dir=new.holdfast'))
 }
 
-/** @type {(b: Backups, revision: number) => HTMLElement} */
-function archive(b, revision) {
-  return el('section', { class: 'card', 'aria-label': 'Archive' }, el('h2', {}, 'Archive'), b.archive ? [
-    b.failing ? el('p', { class: 'problem' }, 'The archive is failing: a member cannot write to it, or a restore from it would fail. See ', el('a', { href: '#/cluster' }, 'Cluster'), '.') : null,
+/** @type {(b: Backups, revision: number, findings: import('./health.js').Finding[]) => HTMLElement} */
+function archive(b, revision, findings) {
+  const problems = findings.map(f => el('p', { class: 'problem' }, shown(f.sentence), ' ', advice(f.advice)))
+  return el('section', { class: 'card', 'aria-label': 'Archive' }, el('h2', {}, 'Archive'), problems, b.archive || findings.length ? [
     b.until ? el('dl', { class: 'facts' }, fact('Up to revision', count(b.archived)), fact('Current as of', moment(b.until)), behind(b.archived, revision), fact('Retention', lasting(b.keep)))
-      : el('p', { class: 'warning' }, 'Nothing has been archived yet.'),
+      : el('p', { class: 'warning' }, 'No member reports anything as archived yet.'),
     command('Restore the state of 20 minutes ago', 'holdfast restore ARCHIVE --at=20m --data-dir=new.holdfast'),
   ] : [
     el('p', { class: 'dim' }, 'The archive is off. With one, every change is saved continuously, and you can restore to any second.'),

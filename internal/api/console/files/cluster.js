@@ -1,7 +1,7 @@
 // The members, the alarms, and what is wrong.
 import { button, dialog, el, empty, fill, problem, row, table } from './dom.js'
 import * as api from './api.js'
-import { ask, textField } from './form.js'
+import { ask, changeLabel, form, textField } from './form.js'
 import { lag, observe, withRole } from './health.js'
 import { advice, manualLink } from './overview.js'
 import { renew } from './repeat.js'
@@ -90,19 +90,22 @@ const confirm = (title, text, label, go, done) => ask(title, { body: el('p', {},
 const replace = (m, look) => dialog('Replace ' + (m.name || m.id), close => {
   const url = el('input', { type: 'url', required: true, placeholder: 'http://10.0.0.4:2380' })
   const label = named()
-  const said = el('div', { 'aria-live': 'assertive' })
-  return el('form', { onsubmit: async event => {
-    event.preventDefault()
-    try {
-      await change({ operation: 'ADD_LEARNER', peerURLs: [url.value] })
-      fill(event.target, await launch(label.value, [url.value]), el('div', { class: 'tools' }, button('Close', close)))
+  const fields = el('fieldset', {}, el('label', {}, 'Name of the new member', label), el('label', {}, 'Peer URL of the new member', url))
+  const place = el('div', {}, form({
+    body: [el('p', {}, 'The new member joins as a learner, so the quorum is not affected while it catches up.'), fields],
+    submit: changeLabel(el('button', { class: 'first' }), 'Add the new member'), cancel: button('Cancel', close),
+    async go() {
+      await api.startEditing()
+      if (!fields.disabled) {
+        await launch(label.value, [url.value]) // which fails if no member could start at this URL
+        await change({ operation: 'ADD_LEARNER', peerURLs: [url.value] })
+      }
+      fields.disabled = true // the member is added, even if the next request fails
+      fill(place, await launch(label.value, [url.value]), el('div', { class: 'tools' }, button('Close', close)))
       await look()
-    } catch (error) {
-      fill(said, problem(error))
-    }
-  } }, el('p', {}, 'The new member joins as a learner, so the quorum is not affected while it catches up.'),
-  el('label', {}, 'Name of the new member', label), el('label', {}, 'Peer URL of the new member', url), said,
-  el('div', { class: 'tools' }, el('button', { class: 'first' }, 'Add the new member'), button('Cancel', close)))
+    },
+  }))
+  return place
 })
 
 const named = () => textField({ required: true })
@@ -111,15 +114,16 @@ const named = () => textField({ required: true })
 async function launch(name, peerURLs) {
   const { command, files } = await api.send('launch', { name, peerURLs })
   return [el('p', {}, 'Start ', shown(name), ' on its machine, in an empty directory' + (files ? ' with its certificates:' : ':')), el('pre', { tabindex: '0', 'aria-label': 'Command' }, shown(command)),
-    el('p', { class: 'dim' }, 'When it has caught up, finish the replacement on this page.')]
+    el('p', { class: 'dim' }, api.session.root ? 'Files that the command names must exist on that machine. ' : 'Add the settings of the other members, which only the role root sees. ',
+      'When it has caught up, finish the replacement on this page.')]
 }
 
 // start asks for the name of a member that was added and has not been started.
 const start = m => dialog('Start the new member', close => {
   const label = named()
-  const place = el('form', { onsubmit: async event => {
-    event.preventDefault()
-    fill(place, await launch(label.value, m.peerURLs).catch(problem), el('div', { class: 'tools' }, button('Close', close)))
-  } }, el('label', {}, 'Name of the new member', label), el('div', { class: 'tools' }, el('button', { class: 'first' }, 'Show the command'), button('Cancel', close)))
+  const place = el('div', {}, form({
+    body: el('label', {}, 'Name of the new member', label), submit: el('button', { class: 'first' }, 'Show the command'), cancel: button('Cancel', close),
+    go: async () => fill(place, await launch(label.value, m.peerURLs), el('div', { class: 'tools' }, button('Close', close))),
+  }))
   return place
 })

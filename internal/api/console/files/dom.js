@@ -27,7 +27,7 @@ export function svg(tag, attributes, ...children) {
   return made
 }
 
-// button makes a button that does something. While a promise of it is open, it cannot be pressed again.
+// button makes a button that does something. While a promise of it is open, it cannot be pressed again. A failure is never silent.
 export function button(label, press, attributes) {
   const made = el('button', { type: 'button', ...attributes }, label)
   made.addEventListener('click', async event => {
@@ -35,6 +35,9 @@ export function button(label, press, attributes) {
     made.setAttribute('aria-disabled', 'true')
     try {
       await press(event)
+    } catch (error) {
+      // A button that is gone belongs to a page or a user that is gone.
+      if (made.isConnected) dialog('That did not work', close => [problem(error), el('div', { class: 'tools' }, button('Close', close))])
     } finally {
       made.removeAttribute('aria-disabled')
     }

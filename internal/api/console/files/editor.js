@@ -18,6 +18,11 @@ import { count, leaseID, plural, raw, shown, toQuery, utf8 } from './text.js'
  */
 
 /**
+ * What a save has done. before is null for a new key. It is undefined if the value was there already, so there may be nothing to undo.
+ * @typedef {{key: string, revision: string, before?: string | null}} Write
+ */
+
+/**
  * uneditable returns why a value cannot be edited as text, or undefined.
  * @param {Version} v
  */
@@ -40,14 +45,17 @@ export const unchanged = (key, revision) => revision === '0'
   : { key: btoa(key), target: 'MOD', result: 'EQUAL', mod_revision: revision }
 
 /**
- * put writes a value if the key still has a revision, and reports whether it had. The key keeps its lease.
+ * put writes a value if the key still has a revision, and returns the new revision, or else null. The key keeps its lease.
  * @param {string} key
  * @param {string} revision
  * @param {string} value bytes
  */
-export const put = async (key, revision, value) => Boolean((await api.call('kv/txn', {
-  compare: [unchanged(key, revision)], success: [{ request_put: { key: btoa(key), value: btoa(value), ignore_lease: revision !== '0' } }],
-})).succeeded)
+export async function put(key, revision, value) {
+  const answer = await api.call('kv/txn', {
+    compare: [unchanged(key, revision)], success: [{ request_put: { key: btoa(key), value: btoa(value), ignore_lease: revision !== '0' } }],
+  })
+  return answer.succeeded ? answer.header.revision : null
+}
 
 /** @type {[keyof Format, string][]} */
 const traits = [['oneLine', 'JSON on one line'], ['crlf', 'CRLF line endings'], ['bom', 'Byte order mark'], ['finalNewline', 'Final newline']]
@@ -59,7 +67,7 @@ const textOf = v => v ? utf8(v.value) ?? '' : undefined
  * edit returns an editor for the value of a key.
  * @param {string} key
  * @param {Version | null} base the version that was shown; null for a new key
- * @param {{saved: () => unknown, cancel: () => unknown}} exits
+ * @param {{saved: (write: Write) => unknown, cancel: () => unknown}} exits
  */
 export function edit(key, base, { saved, cancel }) {
   const place = el('div', { class: 'editor' })
@@ -96,7 +104,7 @@ export function edit(key, base, { saved, cancel }) {
       fill(said)
       others.forEach(b => b.disabled = true) // what is typed now would not be in the transaction
       try {
-        if (!api.session.editing) await api.allowEditing(true)
+        await api.startEditing()
         await store()
       } catch (error) {
         fill(said, problem(error), el('p', { class: 'dim' }, 'Your text is still here. It is safe to save again.'))
@@ -116,16 +124,19 @@ export function edit(key, base, { saved, cancel }) {
 
   async function store() {
     const bytes = raw(value())
-    if (!await put(key, base?.mod_revision ?? '0', bytes)) {
+    const revision = await put(key, base?.mod_revision ?? '0', bytes)
+    let made = { key, revision, before: base?.value ?? null }
+    if (!revision) {
       const theirs = await api.value(key).catch(error => {
         if (error.status !== 404) throw error
         return null
       })
       // An earlier attempt may have succeeded although its response was lost.
       if (theirs?.value !== bytes || theirs.size !== bytes.length) return theirs ? changedMeanwhile(theirs) : deletedMeanwhile()
+      made = { key, revision: theirs.mod_revision }
     }
     done = true
-    saved()
+    saved(made)
   }
 
   /** @type {(what: string, ...parts: unknown[]) => void} */

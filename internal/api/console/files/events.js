@@ -3,7 +3,7 @@ import { el } from './dom.js'
 import * as api from './api.js'
 import { shown } from './text.js'
 
-/** @typedef {{time: number, kind: string, text: string, incident?: boolean}} Event time is in ms since 1970 */
+/** @typedef {{time: number, until?: string, kind: string, text: string, incident?: boolean}} Event times are ms since 1970; an event that lasts has until */
 /** @typedef {{member: string, reason: string, silent?: boolean}} Gap */
 
 /**
@@ -34,7 +34,7 @@ export function moment(time) {
  */
 export const eventList = events => el('ul', { class: 'events' }, events.toReversed().map(e =>
   el('li', { class: e.incident ? 'incident' : null },
-    el('a', { href: '#/load/at=' + e.time, title: 'Show the load at this time' }, moment(e.time)),
+    el('a', { href: '#/load/at=' + e.time + (e.until ? '&until=' + e.until : ''), title: 'Show the load at this time' }, moment(e.time)),
     el('span', {}, shown(e.text)))))
 
 /**

@@ -72,16 +72,16 @@ export function observe(read) {
   }]
 }
 
+let identity = '' // for which the health was read; root is told more than others
+
 api.whenSession(s => {
-  if (!s.signIn) {
-    polling ??= repeat(look)
-    return
-  }
+  if (s.identity === identity) return
+  identity = s.identity
   polling?.[1]()
-  polling = null
   answered = ++asked
   health = {}
   draw()
+  polling = s.signIn ? null : repeat(look)
 })
 
 /**

@@ -2,31 +2,59 @@
 import { button, dialog, el, empty, fill, problem, row, table } from './dom.js'
 import * as api from './api.js'
 import { diff } from './diff.js'
-import { undoButton } from './edit.js'
 import { put } from './editor.js'
+import { changeLabel, textField } from './form.js'
 import { kindOf, yamlDiff } from './kubernetes.js'
-import { bytesOf, count, fromAddress, name, plain, range, shown, size, toAddress, utf8, when } from './text.js'
+import { amend } from './route.js'
+import { bytesOf, count, fromAddress, name, plain, plural, range, raw, shown, size, toAddress, utf8, when } from './text.js'
+import { reasons, undelete, undeleteCommand, undoButton } from './undo.js'
 
 const pageSize = '100'
+const maxRestoredPages = 50 // that an address can ask for
 const maxShownBytes = 1 << 20 // of a version
 
-// The address has the key, and after a question mark "all" for every key that begins with it, or "deleted" for those that are gone.
+/** @typedef {'key' | 'all' | 'deleted'} Which the versions of one key, those of all keys that begin with it, or the ones that are gone */
+
+/** @type {(key: string, which: Which, pages?: number) => string} */
+const addressOf = (key, which, pages = 1) => '#/history/' + toAddress(key) + (pages > 1 ? `?${which}?${pages}` : which === 'key' ? '' : '?' + which)
+
+/** @param {string} rest KEY?WHICH?PAGES */
 export function history(rest) {
-  const [address, which = 'key'] = rest.split('?')
-  const key = el('input', { type: 'search', value: plain(fromAddress(address)), autocapitalize: 'none', autocomplete: 'off', spellcheck: 'false', placeholder: 'all keys' })
+  const [address, named, pages] = rest.split('?')
+  const which = named === 'all' || named === 'deleted' ? named : 'key'
+  const key = textField({ type: 'search', value: plain(fromAddress(address)), placeholder: 'all keys' })
   const place = el('div', {})
   const form = el('form', {
     class: 'tools', onsubmit: event => {
       event.preventDefault()
-      const chosen = form.querySelector(':checked').value
-      location.hash = '#/history/' + toAddress(bytesOf(key.value)) + (chosen === 'key' ? '' : '?' + chosen)
+      const chosen = form.elements.which.value
+      const wanted = addressOf(bytesOf(key.value), chosen)
+      if (wanted === location.hash) show(chosen, 1)
+      else location.hash = wanted
     },
   }, el('label', { class: 'wide' }, el('span', {}, 'Key or prefix'), key),
   el('fieldset', { class: 'segments' }, el('legend', {}, 'Which versions'), [['key', 'This key'], ['all', 'Prefix'], ['deleted', 'Deleted keys']].map(([value, title]) =>
-    el('label', {}, el('input', { type: 'radio', name: 'which', value, checked: value === which, onchange: () => form.requestSubmit() }), title))),
+    el('label', {}, el('input', { type: 'radio', name: 'which', value, onchange: () => form.requestSubmit() }), title))),
   el('button', {}, 'Show'))
-  if (address || which !== 'key') list(place, fromAddress(address), which)
-  else fill(place, empty('Type a key or a prefix.', 'Or see ', el('a', { href: '#/history/?all' }, 'the latest changes of all keys'), '.'))
+
+  /** @type {(which: Which, pages: number, news?: string) => Promise<void>} */
+  async function show(which, pages, news) {
+    const bytes = fromAddress(address)
+    form.elements.which.value = which
+    if (!bytes && which === 'key') return fill(place, empty('Type a key or a prefix.', 'Or see ', el('a', { href: '#/history/?all' }, 'the latest changes of all keys'), '.'))
+    const list = new List(bytes, which, result => show(which, list.pages, result))
+    fill(place, news && el('p', { class: 'note', role: 'status' }, news), list.element)
+    try {
+      do await list.read()
+      while (list.next && list.pages < pages && list.element.isConnected)
+      const isFolder = which === 'key' && !list.versions.length && (await ask({ ...range(bytes), limit: '1' }).catch(() => null))?.versions.length
+      if (isFolder && list.element.isConnected) await show('all', 1, 'No key has exactly this name. These keys begin with it.')
+    } catch (error) {
+      list.element.append(problem(error))
+    }
+  }
+
+  show(which, Math.min(Number(pages) || 1, maxRestoredPages))
   return el('section', { 'aria-label': 'History' }, form, place)
 }
 
@@ -40,66 +68,95 @@ async function ask(body) {
   return answer
 }
 
-// undelete is the command that brings back a key, or the keys with a prefix as they were before a deletion.
-const undelete = (key, deletion) => 'holdfast undelete ' + (deletion ? '--prefix ' : '') +
-  (key === '' ? "''" : /^[\w/.:][\w/.:-]*$/.test(key) ? key : deletion ? 'PREFIX' : 'KEY') + (deletion ? ' --at=' + (BigInt(deletion.revision) - 1n) : '')
+/** List is a table of versions, which grows a page at a time. */
+class List {
+  /**
+   * @param {string} key
+   * @param {Which} which
+   * @param {(result: string) => unknown} undone is called when keys are back
+   */
+  constructor(key, which, undone) {
+    this.key = key
+    this.which = which
+    this.undone = undone
+    this.columns = [which === 'key' ? null : ['Key', 'main'], ['Time'], ['Event', 'what'], which === 'deleted' ? null : ['Size', 'number'], ['Revision', 'number'],
+      ['Changed by', which === 'key' ? 'main' : null], ['']]
+    /** @type {Record<string, any>[]} those that are shown, each with its row */
+    this.versions = []
+    /** @type {{revision?: string, after?: string} | null} where the next page begins; null after the last */
+    this.next = {}
+    this.pages = 0
+    this.since = '' // the revision from which the user wants to undo; empty for all that are listed
+    const whole = table(this.columns)
+    this.rows = whole.querySelector('tbody')
+    this.top = el('div')
+    this.end = el('div', {}, el('p', { class: 'dim' }, 'Loading …'))
+    this.element = el('div', {}, this.top, whole, this.end)
+  }
 
-/**
- * askDeleted has the member search for the deletions of keys that are still gone. It answers as ask does, and with the last change that it has read.
- * @param {object} body
- */
-async function askDeleted(body) {
-  const answer = await api.send('deleted', body)
-  /** @param {{key?: string}} v */
-  const decoded = v => ({ ...v, key: atob(v.key ?? '') })
-  const versions = (answer.versions ?? []).map(decoded)
-  return { ...answer, versions: versions.filter(v => v.deleted), last: versions.at(-1) }
-}
-
-const keysOf = (key, which) => which === 'key' ? { key: btoa(key) } : range(key)
-
-async function list(place, key, which) {
-  const columns = [which === 'key' ? null : ['Key', 'main'], ['Time'], ['Event', 'what'], ['Size', 'number'], ['Revision', 'number'], ['Changed by', which === 'key' ? 'main' : null], ['']]
-  const whole = table(columns)
-  const rows = whole.querySelector('tbody')
-  const end = el('div')
-  const gone = new Set() // keys whose latest version was seen
-  let deletion // the newest one of a key that is still gone
-  const read = async after => {
-    const answer = await (which === 'deleted' ? askDeleted : ask)({ ...keysOf(key, which), limit: pageSize, ...after })
-    for (const v of answer.versions) {
-      const latest = !gone.has(v.key)
-      gone.add(v.key)
-      if (v.deleted && latest) deletion ??= v
-      if (which !== 'deleted' || v.deleted && latest) rows.append(version(columns, v))
-    }
-    const last = answer.last ?? answer.versions.at(-1)
-    fill(end,
-      rows.childElementCount ? null : empty(which === 'deleted' ? answer.more ? 'No deleted keys among the latest changes.' : 'No deleted keys.' : 'No history found.'),
-      which === 'deleted' && deletion ? el('p', { class: 'dim' }, 'To restore the keys that existed before the latest deletion: ', el('code', {}, undelete(key, deletion)),
-        api.session.editing ? [' ', undoButton(key, deletion.revision, () => {})] : null) : null,
-      which === 'key' && deletion ? el('p', { class: 'dim' }, 'To restore its last value: ', el('code', {}, undelete(key))) : null,
-      answer.more ? button('Show older changes', () => read({ revision: last.revision, after: btoa(last.key) })) : null,
+  /** read adds the next page. */
+  async read() {
+    const { key, which } = this
+    const answer = await (which === 'deleted' ? this.readDeleted() : ask({ ...which === 'key' ? { key: btoa(key) } : range(key), limit: pageSize, ...this.next }))
+    for (const v of answer.versions) this.versions.push({ ...v, row: this.rows.appendChild(version(this.columns, v)) })
+    const last = answer.versions.at(-1)
+    this.next = !answer.more ? null : which === 'deleted' ? { revision: answer.revision, after: answer.after } : last ? { revision: last.revision, after: btoa(last.key) } : null
+    this.pages++
+    if (this.element.isConnected) amend(addressOf(key, which, this.pages))
+    fill(this.top, which === 'deleted' ? this.undoTools()
+      : which === 'key' && this.versions[0]?.deleted && el('p', { class: 'dim' }, 'To restore its last value: ', undeleteCommand(key)))
+    fill(this.end,
+      !this.versions.length && empty(which !== 'deleted' ? 'No history found.' : answer.more ? 'No deleted keys among the latest changes.' : 'No deleted keys.'),
+      this.next && button('Show older changes', () => this.read()),
       !answer.more && answer.missing ? el('p', { class: 'dim' }, 'The history is complete from revision ' + count(answer.first) + '. ', shown(answer.missing)) : null)
   }
-  fill(place, whole, end)
-  try {
-    await read({})
-  } catch (error) {
-    fill(place, problem(error))
+
+  /** readDeleted has the member search for keys that are still gone. It does not know which of them earlier pages have. */
+  async readDeleted() {
+    const answer = await api.send('deleted', { ...range(this.key), ...this.next })
+    const listed = new Set(this.versions.map(v => v.key))
+    return { ...answer, versions: answer.versions.map(v => ({ ...v, key: atob(v.key), deleted: true })).filter(v => !listed.has(v.key)) }
+  }
+
+  /** undoTools offers to bring back the listed keys, from a deletion of the user's choice on. */
+  undoTools() {
+    const returning = this.versions.filter(v => v.fate === 'returns')
+    if (!returning.length) return null
+    const deletions = new Map(returning.map((v, i) => [v.revision, { time: v.time, keys: i + 1 }]))
+    // A page may end within a deletion, which is undone as a whole.
+    const choice = el('select', {}, [...deletions].map(([revision, { time, keys }]) => el('option', { value: revision },
+      `revision ${count(revision)}${time === '0' ? '' : ' of ' + when(time)}: ${revision === this.next?.revision ? 'at least ' : ''}${plural(keys, 'key')}`)))
+    choice.value = this.since || returning.at(-1).revision
+    const command = el('span')
+    const mark = () => {
+      fill(command, undeleteCommand(this.key, choice.value))
+      for (const v of this.versions) v.row.classList.toggle('dim', v.fate !== 'returns' || BigInt(v.revision) < BigInt(choice.value))
+    }
+    choice.onchange = () => {
+      this.since = choice.value
+      mark()
+    }
+    mark()
+    // Keys that were deleted after the first page was read are not listed, and stay deleted.
+    const undo = () => undelete(range(this.key), { since: choice.value, until: this.versions[0].revision }, ['lock'])
+    return [
+      el('div', { class: 'tools' }, el('label', {}, el('span', {}, 'Restore the keys that were deleted since'), choice), undoButton(undo, result => result && this.undone(result))),
+      el('p', { class: 'dim' }, 'With Editing on, Undo gives each key its last value. So does ', command),
+    ]
   }
 }
 
 function version(columns, v) {
   const what = v.deleted ? 'deleted' : v.version === '1' ? 'created' : 'changed'
-  return row(columns, [el('a', { href: '#/history/' + toAddress(v.key) }, name(v.key)), when(v.time), what, v.deleted ? '' : size(v.size), count(v.revision), who(v),
+  const stays = reasons[v.fate] && el('div', { class: 'dim small' }, 'Undo leaves it: ' + reasons[v.fate])
+  return row(columns, [el('a', { href: '#/history/' + toAddress(v.key) }, name(v.key)), when(v.time), [what, stays], v.deleted ? '' : size(v.size), count(v.revision), who(v),
     button('Compare', () => compare(v), { class: 'quiet' })], { class: what })
 }
 
 // who says who has asked for a change, as far as that was noted.
 function who(v) {
   if (v.cause) return shown(v.cause)
-  const parts = [v.user, v.certificate && 'certificate ' + v.certificate, v.address && 'from ' + v.address, v.through && 'through the ' + v.through]
+  const parts = [v.user && plain(raw(v.user)), v.certificate && 'certificate ' + v.certificate, v.address && 'from ' + v.address, v.through && 'through the ' + v.through]
   return parts.some(Boolean) ? shown(parts.filter(Boolean).join(', ')) : el('span', { class: 'dim' }, 'not recorded')
 }
 
@@ -122,15 +179,16 @@ const compare = v => dialog('Revision ' + v.revision, close => {
       same || !kept ? el('p', { class: 'dim' }, same ? 'This is the current value.' : 'The earlier value has been compacted.')
         : [el('h3', {}, 'Changes if you restore it'), difference(now, kept)],
       kept?.lease && !now ? el('p', {}, 'This value had a lease. The restored key has none and does not expire.') : null,
-      el('div', { class: 'tools' }, api.session.editing && kept && !same ? button('Restore this value', async () => {
+      el('div', { class: 'tools' }, api.session.editing && kept && !same ? changeLabel(button('', async () => {
         try {
+          await api.startEditing()
           if (!await put(v.key, now?.mod_revision ?? '0', kept.value)) throw new Error('Not restored. The key has changed since this comparison. Compare again.')
           close()
           location.hash = '#/keys/?' + toAddress(v.key)
         } catch (error) {
           place.prepend(problem(error))
         }
-      }, { class: 'first' }) : null, button('Close', close)))
+      }, { class: 'first' }), 'Restore this value') : null, button('Close', close)))
   }
   read().catch(error => fill(place, problem(error)))
   return [el('p', {}, name(v.key)), place]

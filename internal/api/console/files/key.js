@@ -7,13 +7,23 @@ import { edit, uneditable } from './editor.js'
 import { leaving } from './route.js'
 import { views } from './value.js'
 
-// keyPane shows a key. close leaves it, and written is called after it was changed here.
-export function keyPane(key, { close, written }) {
+/** @typedef {{title: () => string, choose: (title: string) => void}} View the form in which the user wants to see the value */
+
+/**
+ * keyPane shows a key.
+ * @param {string} key
+ * @param {object} page
+ * @param {() => unknown} page.close leaves the key
+ * @param {(write: import('./editor.js').Write) => unknown} page.saved
+ * @param {(deletion: import('./undo.js').Revisions) => unknown} page.deleted
+ * @param {View} page.view
+ */
+export function keyPane(key, { close, saved, deleted, view }) {
   const body = el('div', {})
   const actions = el('span', { class: 'actions' })
   let v = null
   // Editing is allowed and forbidden in the frame, while the key stays open.
-  const offer = () => fill(actions, api.session.editing && v ? [button('Edit', change), button('Delete', () => remove(v, () => { close(); written() }))] : null)
+  const offer = () => fill(actions, api.session.editing && v ? [button('Edit', change), button('Delete', () => remove(v, deleted))] : null)
   let reads = 0
   // No editor can be open while a value is read, because the response would replace it.
   const read = async () => {
@@ -25,7 +35,7 @@ export function keyPane(key, { close, written }) {
       const found = await api.value(key)
       if (mine !== reads) return
       v = found
-      fill(body, facts(v), contents(v))
+      fill(body, facts(v), contents(v, view))
       offer()
     } catch (error) {
       if (mine === reads) fill(body, problem(error.status === 404 ? new Error('This key does not exist. If it was deleted, see its History.') : error))
@@ -33,9 +43,9 @@ export function keyPane(key, { close, written }) {
   }
   const change = () => {
     const why = uneditable(v)
-    if (why) return fill(body, el('p', { class: 'note', role: 'alert' }, why), facts(v), contents(v))
+    if (why) return fill(body, el('p', { class: 'note', role: 'alert' }, why), facts(v), contents(v, view))
     fill(actions)
-    fill(body, edit(key, v, { saved: () => { read(); written() }, cancel: read }))
+    fill(body, edit(key, v, { saved: write => { read(); saved(write) }, cancel: read }))
   }
   api.onEditing(body, () => body.querySelector('.editor') || offer())
   read()
@@ -65,16 +75,20 @@ function lease(id) {
   return [el('a', { class: 'name', href: '#/leases?q=' + leaseID(id) }, leaseID(id)), left]
 }
 
-// contents shows a value in the form that fits it best. The others are a click away.
-export function contents(v) {
+// contents shows a value in the wanted form, or else in the one that fits it best. The others are a click away.
+function contents(v, wanted) {
   const able = views(v)
   const place = el('div', {})
-  const choose = view => fill(place, view.show())
-  choose(able[0])
+  const first = able.find(view => view.title === wanted.title()) ?? able[0]
+  const choose = view => {
+    wanted.choose(view === able[0] ? '' : view.title)
+    fill(place, view.show())
+  }
+  fill(place, first.show())
   return el('div', { class: 'contents' },
     el('div', { class: 'tools' },
-      el('fieldset', { class: 'segments' }, el('legend', {}, 'Show the value as'), able.map((view, i) =>
-        el('label', {}, el('input', { type: 'radio', name: 'view', checked: i === 0, onchange: () => choose(view) }), view.title))),
+      el('fieldset', { class: 'segments' }, el('legend', {}, 'Show the value as'), able.map(view =>
+        el('label', {}, el('input', { type: 'radio', name: 'view', checked: view === first, onchange: () => choose(view) }), view.title))),
       el('a', { class: 'button', href: '/console/value?key=' + toQuery(v.key) + '&revision=' + v.mod_revision, download: '' }, 'Download')),
     v.size > v.value.length ? el('p', { class: 'note' }, 'Showing the first ' + size(v.value.length) + ' of ' + size(v.size) + '. Download has the whole value.') : null,
     place)

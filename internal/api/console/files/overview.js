@@ -11,7 +11,7 @@ export function overview() {
   const events = el('section', { 'aria-label': 'Recent events', hidden: !api.session.root })
   const [, stopEvents] = repeat(async () => renew(events, await recentEvents().catch(problem)))
   const [, stop] = observe(({ summary, at, error }) => renew(page,
-    error ? silent(error, at) : [verdict(summary.verdict), steps(summary.verdict)],
+    error ? silent(error, at) : [verdict(summary), steps(summary.verdict)],
     summary && [members(summary), facts(summary.facts), error ? null : others(summary)], error ? null : events))
   return [page, () => {
     stop()
@@ -43,9 +43,18 @@ export const advice = text => text.split(/"(holdfast [^"]+)"/).map((part, i) => 
  */
 export const manualLink = id => el('a', { href: '/console/manual/finding/' + id, target: '_blank' }, 'More in the manual')
 
-/** @param {import('./health.js').Verdict} v */
-const verdict = v => el('section', { class: 'verdict', 'data-health': v.health, 'aria-label': 'Health' },
-  el('h1', { class: 'health' }, words[v.health]), el('p', {}, shown(v.sentence)), el('p', { class: 'dim' }, shown(v.source)),
+/**
+ * firstWarning names the warning to act on first. The verdict's own sentence is then about the votes, which are well.
+ * @param {import('./health.js').Finding[]} findings
+ * @param {string} id
+ */
+const firstWarning = (findings, id) => el('p', {}, shown(findings.find(f => f.id === id)?.sentence ?? ''),
+  findings.length > 1 && ' ' + plural(findings.length - 1, 'more warning') + ' below.')
+
+/** @param {import('./health.js').Summary} summary */
+const verdict = ({ verdict: v, findings }) => el('section', { class: 'verdict', 'data-health': v.health, 'aria-label': 'Health' },
+  el('h1', { class: 'health' }, words[v.health]), v.health === 'warning' && firstWarning(findings, v.finding),
+  el('p', {}, shown(v.sentence)), el('p', { class: 'dim' }, shown(v.source)),
   api.session.outage ? el('p', { class: 'dim' }, 'Your password was checked against that state. This session shows only this page, and ends when the quorum returns.') : null)
 
 /**

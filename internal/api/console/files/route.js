@@ -20,8 +20,11 @@ export function protect(editor, dirty) {
   editors.set(editor, dirty)
 }
 
-/** @param {Element} within */
-const unsaved = within => [...editors].some(([editor, dirty]) => editor.isConnected && within.contains(editor) && dirty())
+/**
+ * unsaved reports whether an editor in an element has unsaved changes.
+ * @param {Element} within
+ */
+export const unsaved = within => [...editors].some(([editor, dirty]) => editor.isConnected && within.contains(editor) && dirty())
 
 /**
  * mayLeave reports whether the editors in an element may go. It asks if one has unsaved changes.

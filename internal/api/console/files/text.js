@@ -71,6 +71,24 @@ export function name(bytes, attributes) {
     split(bytes).map((part, i) => i % 2 ? el('span', { class: 'odd' }, part) : part))
 }
 
+/**
+ * account shows the name of a user or a role. As in a key, blanks at its ends can be seen.
+ * @param {string} text
+ */
+export const account = text => name(raw(text), { class: null })
+
+/**
+ * shellWord returns bytes as a shell reads them, or null if they contain the byte 0, which no argument can.
+ * @param {string} bytes
+ */
+export function shellWord(bytes) {
+  if (bytes.includes('\0')) return null
+  const text = utf8(bytes)
+  if (text !== null && /^[\p{L}\p{Nd}_@%+=:,./-]+$/u.test(text)) return text
+  if (text !== null && !odd.test(text)) return "'" + text.replaceAll("'", "'\\''") + "'"
+  return "$'" + bytes.replace(/[^ -~]|['\\]/g, c => '\\' + c.charCodeAt(0).toString(8).padStart(3, '0')) + "'"
+}
+
 // shown returns a text whose invisible characters can be seen. Lines and tabs stay.
 export function shown(text) {
   return text.split(/((?![\n\t])[\p{Cc}\p{Cf}\p{Co}\p{Cn}\p{Zl}\p{Zp}\ufffc])/u).map((part, i) =>

@@ -18,6 +18,7 @@ const listedEvents = 30
  * @typedef {object} View what the address bar keeps
  * @property {number} span ms that the graphs cover; 0 fits them to the records of the last hour
  * @property {number} at the time in their middle; 0 if they end now
+ * @property {number} until the end of the event that began at that time; 0 without one
  * @property {string} member the only one that they show; empty for all
  */
 
@@ -29,8 +30,10 @@ const listedEvents = 30
 function viewOf(address) {
   const given = new URLSearchParams(address)
   const at = Math.min(Date.now(), Math.max(0, Math.round(Number(given.get('at')) || 0)))
-  const span = periods.find(([, ms]) => ms === Number(given.get('span')))?.[1] ?? (at ? 10 * minute : 0)
-  return { span, at, member: given.get('member') ?? '' }
+  const until = at && Number(given.get('until')) > at ? Math.round(Math.min(Number(given.get('until')), at + 84 * hour)) : 0
+  const fitting = at && periods.find(([, ms]) => ms >= 2 * (until - at))[1]
+  const span = periods.find(([, ms]) => ms === Number(given.get('span')))?.[1] ?? fitting
+  return { span, at, until, member: given.get('member') ?? '' }
 }
 
 /**
@@ -87,6 +90,7 @@ export function timeline(address) {
   function change(changes) {
     Object.assign(view, changes)
     if (!view.span) view.at = 0 // a fitted period ends now
+    if (!view.at || 'at' in changes) view.until = 0
     amend('#/load/' + new URLSearchParams(Object.entries(view).filter(([, v]) => v).map(([k, v]) => [k, String(v)])))
     return read()
   }
@@ -151,7 +155,9 @@ export function timeline(address) {
 
   // A long period costs every member a read of its record, and gets a new point only now and then.
   const [, stop] = repeat(() => Date.now() - readAt >= requestedSpan() / 1000 && read())
-  if (view.at) select(view.at - 9000, view.at - 1000)
+  // An event that lasts, such as a burst, has the time of its beginning. Any other is reported after its cause.
+  if (view.at && view.until) select(view.at, view.until)
+  else if (view.at) select(view.at - 9000, view.at - 1000)
   const tools = el('div', { class: 'tools' },
     el('label', {}, el('span', {}, 'Period'), period), el('label', {}, el('span', {}, 'Graphs of'), member), now,
     el('span', { class: 'dim hint' }, 'Click a spike, or drag across it, to see who caused it.'))

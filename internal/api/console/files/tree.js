@@ -221,6 +221,7 @@ class Level {
     const { pages } = this.tree.state
     const gap = { after, row: moreRow(this.depth, () => {
       if (gap === this.gaps[0]) pages.set(this.prefix, (pages.get(this.prefix) ?? 0) + 1)
+      this.tree.page.changed()
       return this.read(gap)
     }) }
     above.after(gap.row)

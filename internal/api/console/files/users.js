@@ -3,8 +3,8 @@ import { button, el, empty, fill, problem, row, table } from './dom.js'
 import * as api from './api.js'
 import * as accounts from './accounts.js'
 import { textField } from './form.js'
-import { renew } from './repeat.js'
-import { bytesOf, count, range, shown } from './text.js'
+import { renew, repeat } from './repeat.js'
+import { account, bytesOf, count, range, shown } from './text.js'
 
 /** @import { Permission } from './accounts.js' */
 
@@ -18,34 +18,40 @@ export function users() {
   const names = el('datalist', { id: 'people' })
   let asked = 0
   let timer = 0
+  let drawn = '' // what the lists depend on, as it was when they were read
   const look = async () => {
     const mine = ++asked
     try {
-      // The calls fail if users or roles change between them, for example if one is deleted. They are then made once more.
       const text = filter.value.toLowerCase()
-      const all = await read(text).catch(error => error.status === 400 && mine === asked ? read(text) : Promise.reject(error))
+      const { enabled = false, authRevision } = await api.call('auth/status')
+      const state = JSON.stringify([enabled, authRevision, text, api.session.editing])
+      if (state === drawn) return
+      // The calls fail if users or roles change between them, for example if one is deleted. They are then made once more.
+      const all = await read(text, enabled).catch(error => error.status === 400 && mine === asked ? read(text, enabled) : Promise.reject(error))
       if (mine !== asked) return
       if (Math.max(all.userNames.length, all.roleNames.length) > 10) tools.hidden = false
       fill(names, all.userNames.map(user => el('option', { value: user })))
-      renew(place, lists(all, look))
+      drawn = renew(place, lists(all, look)) ? state : ''
     } catch (error) {
-      if (mine === asked) fill(place, problem(error))
+      if (mine !== asked) return
+      drawn = ''
+      fill(place, problem(error))
     }
   }
   filter.oninput = () => {
     clearTimeout(timer)
     timer = setTimeout(look, delay)
   }
-  api.onEditing(place, look)
-  return el('div', { class: 'page' }, tools, place, accessCheck(names))
+  const [, stop] = repeat(look)
+  return [el('div', { class: 'page' }, tools, place, accessCheck(names)), stop]
 }
 
 /**
  * read returns the names of all users and roles, and the details of the first that match.
  * @param {string} text in lower case
+ * @param {boolean} enabled authentication is on
  */
-async function read(text) {
-  const enabled = Boolean((await api.call('auth/status')).enabled)
+async function read(text, enabled) {
   const listed = await api.call('auth/user/list').catch(error => {
     if (error.status !== 403) throw error
   })
@@ -84,16 +90,16 @@ function lists({ enabled, passwordless, admin, userNames, roleNames, people, rol
     enabled ? null : el('p', { class: 'warning' }, 'Authentication is disabled, so every client has full access. To enable it, add the user root with the role root, and run ', el('code', {}, 'holdfast auth enable'), '.'),
     admin ? null : el('p', { class: 'note' }, 'You see only your own user and roles. Managing users needs the role root.'),
     section('Users', button('Add user', () => accounts.addUser(roleNames, look)), [['User', 'main'], ['Roles', 'rest'], actions], people.map(({ name, roles: granted }) => [
-      [shown(name), name === api.session.user && dim(' (you)'), passwordless.includes(name) && el('div', { class: 'dim small' }, 'certificate only')],
-      granted.length ? granted.map(role => [el('span', { class: 'tag' }, shown(role)), ' ']) : dim('none'),
-      [action('Change roles', () => accounts.editRoles(name, granted, roleNames, look)),
+      [account(name), name === api.session.user && dim(' (you)'), passwordless.includes(name) && el('div', { class: 'dim small' }, 'certificate only')],
+      granted.length ? granted.map(role => [el('span', { class: 'tag' }, account(role)), ' ']) : dim('none'),
+      [action('Change roles', () => accounts.editRoles(name, look)),
         !passwordless.includes(name) && action('Change password', () => accounts.changePassword(name, look)),
         !fixed(name) && action('Delete', () => accounts.deleteUser(name, look))],
     ]), userMatches, userNames.length ? empty('No user matches.') : empty('No users.', 'Turn on Editing to add one, or run ', el('code', {}, 'holdfast user add NAME'))),
     section('Roles', button('Add role', () => accounts.addRole(look)), [['Role', 'main'], ['Permissions', 'rest'], actions], roles.map(({ name, permissions }) => [
-      shown(name),
+      account(name),
       name === 'root' ? 'All keys, and the administration of the cluster' : permissions.length
-        ? permissions.map(p => el('div', { class: 'permission' }, accounts.describe(p), ' ', action('Revoke', () => accounts.revoke(name, p, look)))) : dim('none'),
+        ? permissions.map(p => el('div', { class: 'permission', 'data-id': p.key + ' ' + p.range_end }, accounts.describe(p), ' ', action('Revoke', () => accounts.revoke(name, p, look)))) : dim('none'),
       [name !== 'root' && action('Grant permission', () => accounts.grant(name, look)), !fixed(name) && action('Delete', () => accounts.deleteRole(name, look))],
     ]), roleMatches, roleNames.length ? empty('No role matches.') : empty('No roles.', 'Turn on Editing to add one, or run ', el('code', {}, 'holdfast role add NAME'))),
   ]

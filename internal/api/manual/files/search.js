@@ -23,7 +23,7 @@ function score(section, words) {
   /** @param {string} term */
   const weigh = term => {
     const inHeading = heading.includes(term) ? 5 + 5 * term.length / heading.length : 0
-    const inPage = page.includes(term) ? 2 : 0
+    const inPage = page.includes(term) ? 5 : 0 // a page about the term comes before a section of another page
     const occurrences = text.split(term).length - 1
     return inHeading + inPage + Math.log1p(occurrences)
   }

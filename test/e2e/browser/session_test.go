@@ -1,0 +1,89 @@
+package browser
+
+import (
+	"testing"
+
+	"github.com/chromedp/chromedp/kb"
+
+	"holdfast/internal/testkit/servertest"
+)
+
+// When the user changes in one tab, the others keep nothing of the earlier one, and none acts for the new one unawares.
+func TestTabsFollowTheSession(t *testing.T) {
+	at, c := start(t)
+	users(t, c)
+	root, ctx, do := clientOf(t, at, "root", "root's"), servertest.Within(t), must(t)
+	w := open(t)
+	w.expects("401")
+	w.expects("403")
+	w.visit(at + "#/space/")
+	w.signIn("root", "root's")
+	other := w.newTab()
+	other.visit(at + "#/keys/?secret/1")
+	other.sees("nobody's")
+	w.press("Editing")
+	other.press("Delete") // a dialog with the key's name
+
+	w.breaks("/session", false)
+	w.press("Sign out")
+	w.sees("You may still be signed in.")
+	w.press("Close")
+	w.press("Sign out")
+	other.sees("With a user of this cluster.")
+	other.until("!/secret|nobody/.test(document.body.textContent + location.hash)")
+	w.signIn("ann", "ann's")
+	other.sees("mine/")
+	other.until("document.querySelector('.user').innerText === 'ann'")
+
+	// The role root reaches the open page, and so does its loss.
+	do(root.UserGrantRole(ctx, "ann", "root"))
+	other.refresh()
+	other.sees("secret/")
+	do(root.UserRevokeRole(ctx, "ann", "root"))
+	other.refresh()
+	other.lacks("secret/")
+
+	// A tab that was not told of a sign-in, as a frozen one is not, writes nothing as the new user.
+	w.until(`fetch('/console/session', {method: 'POST', headers: {'Content-Type': 'application/json'}, body: '{"user":"root","password":"root\'s"}'})
+		.then(() => fetch('/console/editing', {method: 'POST', headers: {'Content-Type': 'application/json'}, body: '{"on":true}'})).then(() => window.done = true)`)
+	w.until("window.done")
+	const write = `import('/console/api.js').then(api => api.session.user === 'root' ? 401 :
+		api.call('kv/txn', {success: [{request_put: {key: btoa('secret/1')}}]}).then(() => 200, error => error.status))`
+	if status := value[int](other, write); status != 401 { // the check of health may have noticed it first
+		t.Errorf("the write has the status %d", status)
+	}
+	wantValue(t, root, "secret/1", "nobody's")
+	other.until("document.querySelector('.user').innerText === 'root'")
+}
+
+// A session that ends by itself hides its page. A form waits for its user, and is gone for any other.
+func TestKeptForm(t *testing.T) {
+	at, c := start(t)
+	users(t, c)
+	ctx, do := servertest.Within(t), must(t)
+	w := open(t)
+	w.expects("401")
+	w.expects("403")
+	w.visit(at + "#/users")
+	w.signIn("root", "root's")
+	w.press("Editing")
+	draft := func(role, password, next string) {
+		t.Helper()
+		w.press("Add role")
+		w.types("dialog [name=name]", role)
+		do(clientOf(t, at, "root", password).UserChangePassword(ctx, "root", next))
+		w.refresh()
+		w.sees("Your session has ended.")
+		w.until("!/reader|Add a role/.test(document.body.innerText)")
+	}
+	draft(" padded ", "root's", "second")
+	w.signIn("root", "second")
+	w.press("Turn on editing and add role")
+	w.sees(`\x20padded\x20`)
+
+	draft("unsent", "second", "third")
+	w.types(".sign-in [name=user]", "ann")
+	w.types(".sign-in [name=password]", "ann's"+kb.Enter)
+	w.sees("You see only your own user")
+	w.until("!document.querySelector('dialog') && !document.body.textContent.includes('padded')")
+}

@@ -1,0 +1,213 @@
+package browser
+
+import (
+	"fmt"
+	"maps"
+	"os/exec"
+	"path/filepath"
+	"testing"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"holdfast/internal/testkit/servertest"
+)
+
+// must returns a function that fails the test if a call has failed.
+func must(t testing.TB) func(any, error) {
+	return func(_ any, err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// grant returns a new lease.
+func grant(t testing.TB, c *clientv3.Client, seconds int64) clientv3.LeaseID {
+	t.Helper()
+	lease, err := c.Grant(servertest.Within(t), seconds)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return lease.ID
+}
+
+// wantKeys checks all keys with a prefix, and their values.
+func wantKeys(t testing.TB, c *clientv3.Client, prefix string, want map[string]string) {
+	t.Helper()
+	r, err := c.Get(servertest.Within(t), prefix, clientv3.WithPrefix())
+	if err != nil {
+		t.Fatal(err)
+	}
+	got := map[string]string{}
+	for _, kv := range r.Kvs {
+		got[string(kv.Key)] = string(kv.Value)
+	}
+	if !maps.Equal(got, want) {
+		t.Fatalf("the keys are\n%v, want\n%v", got, want)
+	}
+}
+
+// runShown runs a command of a page in a shell.
+func runShown(t testing.TB, command string) {
+	t.Helper()
+	cmd := exec.CommandContext(servertest.Within(t), "bash", "-c", `holdfast() { "$0" "$@"; }; `+command, servertest.Binary(t))
+	cmd.Dir = t.TempDir()
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		t.Fatalf("%s: %v\n%s", command, err, out)
+	}
+}
+
+// Undo brings back the listed keys from the chosen deletion on, each with its last value. The shown command does the same.
+func TestUndoListedKeys(t *testing.T) {
+	const folder = "/l'été/"
+	at, c := start(t)
+	ctx, do := servertest.Within(t), must(t)
+	alive, ended := grant(t, c, 600), grant(t, c, 600)
+	put(t, c, folder+"obsolete", "v")
+	do(c.Delete(ctx, folder+"obsolete")) // revision 3
+	do(c.Put(ctx, folder+"live", "v", clientv3.WithLease(alive)))
+	want := map[string]string{folder + "live": "v"}
+	deleteKeys := func() {
+		for i := range 20 { // each key is written after the deletion of the one before it
+			key, lease := fmt.Sprint(folder, i), clientv3.NoLease
+			if i == 7 {
+				lease = alive
+			}
+			want[key] += "again"
+			do(c.Put(ctx, key, want[key], clientv3.WithLease(lease)))
+			do(c.Delete(ctx, key))
+		}
+		lock := fmt.Sprintf("%slock/%x", folder, alive)
+		do(c.Put(ctx, lock, "", clientv3.WithLease(alive)))
+		do(c.Delete(ctx, lock))
+	}
+	deleteKeys()
+	do(c.Put(ctx, folder+"expired", "v", clientv3.WithLease(ended)))
+	do(c.Revoke(ctx, ended))
+
+	w := open(t)
+	w.visit(at + "#/history/")
+	w.types("[type=search]", folder)
+	w.press("Show")
+	w.sees("These keys begin with it.")
+	w.press("Deleted keys")
+	w.hasRows(22)
+	w.sees("Undo leaves it: the lease has ended")
+	w.press("Editing")
+	w.until("document.querySelector('.tools:has(select) button:not([hidden])')?.getBoundingClientRect().top < 300")
+	w.until("(s => (s.selectedIndex = 19, s.onchange(), s.selectedOptions[0].text.endsWith('20 keys')))(document.querySelector('select'))")
+	command := value[string](w, "document.querySelector('.command').innerText")
+	put(t, c, folder+"unlisted", "v")
+	do(c.Delete(ctx, folder+"unlisted"))
+	w.press("Undo")
+	w.until("document.querySelector('.note')?.innerText === 'Restored 20 keys. Not restored, because the lease has ended: 1 key.'")
+	w.hasRows(3)
+	wantKeys(t, c, folder, want)
+	if r, err := c.Get(ctx, folder+"7"); err != nil || r.Kvs[0].Lease != int64(alive) {
+		t.Errorf("the key has lost its lease: %v, %v", r, err)
+	}
+
+	deleteKeys()
+	w.press("Show") // of the same address
+	w.hasRows(23)
+	runShown(t, command+" --yes")
+	want[folder+"unlisted"] = "v"
+	wantKeys(t, c, folder, want)
+}
+
+// Each change on the page Keys can be undone, also after a double click and after a lost response.
+func TestUndoOfEachChange(t *testing.T) {
+	at, c := start(t)
+	all := map[string]string{"/app/db/a": "1", "/app/db/b": "2", "/app/db-backup/a": "3"}
+	for key, v := range all {
+		put(t, c, key, v)
+	}
+	w := open(t)
+	w.expects("404")
+	w.visit(at + "#/keys//app/db?/app/db/a")
+	w.press("Editing")
+	confirm := func() {
+		t.Helper()
+		w.press("Delete all …")
+		w.until("document.querySelector('.covered')?.innerText.includes('/app/db-backup/')")
+		w.types("dialog input", "/app/db")
+	}
+	undo := func(result string) {
+		t.Helper()
+		w.press("Undo")
+		w.until("document.querySelector('.undo [role=status]')?.innerText === " + quote(result))
+		wantKeys(t, c, "/app/", all)
+	}
+
+	confirm()
+	w.until(`(real => window.fetch = (url, options) => (window.sent = (window.sent ?? 0) + url.endsWith('kv/txn'), real(url, options)))(fetch)`)
+	w.until("(b => (b.click(), b.click(), true))(document.querySelector('.danger'))")
+	w.sees("No key selected.")
+	if sent := value[int](w, "window.sent"); sent != 1 {
+		t.Errorf("a double click sends %d transactions", sent)
+	}
+	undo("Restored 3 keys.")
+
+	confirm()
+	w.breaks("kv/txn", true)
+	w.press("Delete 3 keys")
+	w.sees("Try again.")
+	put(t, c, "other", "")
+	w.press("Delete 3 keys")
+	w.until("!document.querySelector('dialog')")
+	undo("Restored 3 keys.")
+
+	w.edits("/app/db/b")
+	w.replaces("2", "two")
+	w.saves()
+	w.saved(c, "/app/db/b", "two")
+	undo("The earlier value is back.")
+
+	w.press("Delete")
+	w.sees("Delete this key?")
+	w.press("Delete")
+	w.sees("Deleted /app/db/b")
+	undo("Restored 1 key.")
+
+	w.edits("/app/db/b")
+	w.replaces("2", "mine")
+	w.saves()
+	w.saved(c, "/app/db/b", "mine")
+	put(t, c, "/app/db/b", "theirs")
+	w.press("Undo")
+	w.sees("The key has changed again")
+	wantValue(t, c, "/app/db/b", "theirs")
+}
+
+// With an archive and an audit file, History names the user of a compacted deletion, and Undo takes the keys from the
+// archive. The commands on the pages work with authentication.
+func TestHistoryFromTheArchive(t *testing.T) {
+	s := servertest.Start(t, "--archive="+t.TempDir(), "--audit-log="+filepath.Join(t.TempDir(), "audit.log"), "--bcrypt-cost=4")
+	users(t, servertest.Client(t, s.Endpoint()))
+	root, ctx, do := clientOf(t, s.Endpoint(), "root", "root's"), servertest.Within(t), must(t)
+	want := map[string]string{"old/a": "1", "old/b": "2"}
+	for key, v := range want {
+		put(t, root, key, v)
+		do(root.Delete(ctx, key))
+	}
+	last, err := root.Put(ctx, "later", "")
+	do(nil, err)
+	w := open(t)
+	w.visit(s.Endpoint() + "/#/backups")
+	w.signIn("root", "root's")
+	w.until(fmt.Sprintf(`(document.dispatchEvent(new Event('visibilitychange')),
+		/Up to revision\s+%d\s/.test(document.querySelector('[aria-label=Archive]')?.innerText))`, last.Header.Revision))
+	do(root.Compact(ctx, last.Header.Revision, clientv3.WithCompactPhysical()))
+	runShown(t, value[string](w, "document.querySelector('pre').innerText")+" --password=\"root's\"")
+
+	w.goTo("#/history/old/?deleted")
+	w.hasRows(2)
+	w.until("[...document.querySelectorAll('tbody tr')].every(row => row.innerText.includes('root, from 127.0.0.1'))")
+	w.until("document.querySelector('.command').innerText.endsWith('--user=root')")
+	w.press("Editing")
+	w.press("Undo")
+	w.sees("Restored 2 keys.")
+	wantKeys(t, root, "old/", want)
+}
