@@ -92,7 +92,7 @@ In the simple format this prints the settings with which the new member is to be
 				add = client.MemberAddAsLearner
 			}
 			resp, err := add(ctx, strings.Split(urls, ","))
-			if err == nil && terminal.IsTerminal(cmd.ErrOrStderr()) { // scripts get what etcdctl writes
+			if err == nil && terminal.IsInteractive(cmd) { // scripts get what etcdctl writes
 				// The member is added whatever comes of this call, so its error must not fail the command.
 				o, _ := readSettings(cmd.Context(), client, 0)
 				shared = doctor.SharedFlags(o)
