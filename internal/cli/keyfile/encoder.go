@@ -222,11 +222,10 @@ func isPlain(text string) bool {
 	return !slices.ContainsFunc(reservedWords, func(word string) bool { return strings.EqualFold(word, text) })
 }
 
-// fitsBlock reports whether a text has several lines that an editor leaves as they are. A line that looks like the end
-// marker must not stand alone, or a file that was cut after it would seem complete.
+// fitsBlock reports whether a text has several lines that an editor leaves as they are.
 func fitsBlock(text string) bool {
 	lines := strings.TrimSuffix(text, "\n")
-	if !strings.Contains(text, "\n") || lines == "" || strings.Contains(text, endMarker) {
+	if !strings.Contains(text, "\n") || lines == "" {
 		return false
 	}
 	hasOuterSpace := lines != strings.TrimSpace(lines) || strings.Contains(lines, " \n")

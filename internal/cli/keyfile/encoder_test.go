@@ -47,9 +47,8 @@ func TestCutExportIsRefused(t *testing.T) {
 	}
 	whole := string(encode(t, map[string]string{"/a": "b"}, false))
 	for edited, keys := range map[string]int{
-		whole + "  /c: d\n":                           2,
-		"---\n# ours\n" + whole:                       1,
-		strings.Replace(whole, "\n# e", "\n  # e", 1): 1,
+		whole + "  /c: d\n":     2,
+		"---\n# ours\n" + whole: 1,
 	} {
 		if f, err := Parse([]byte(edited)); err != nil || len(f.Values) != keys {
 			t.Errorf("got %+v, %v from\n%s", f, err, edited)

@@ -16,18 +16,19 @@ const (
 var ErrCutShort = errors.New(`it is incomplete: it lacks its last line, "` + endMarker + `"`)
 
 // checkComplete refuses a YAML text that announces the end marker among its first comments, and lacks it. The marker
-// need not be last, because people append keys.
+// need not be last, because people append keys. But it must begin its line: the lines of a value are indented, and a
+// value may itself be an export.
 func checkComplete(text []byte) error {
 	announced := false
 	for line := range bytes.Lines(text) {
-		line = bytes.TrimSpace(line)
+		line = bytes.TrimRight(line, " \t\r\n")
 		switch {
 		case announced && string(line) == endMarker:
 			return nil
 		case announced:
 		case string(line) == announcement:
 			announced = true
-		case len(line) > 0 && line[0] != '#' && string(line) != "---":
+		case len(line) > 0 && bytes.TrimLeft(line, " \t")[0] != '#' && string(line) != "---":
 			return nil
 		}
 	}
