@@ -25,7 +25,11 @@ func (g *Globals) ConnectionFlags(cmd *cobra.Command) (flags []string) {
 			flags = append(flags, "--"+name+"="+flagText(f))
 		}
 	}
-	if name, _, _ := strings.Cut(g.User, ":"); name != "" && g.token == "" && (g.Context == "" || cmd.Flags().Changed("user")) {
+	name, _, hasPassword := strings.Cut(g.User, ":")
+	// The flag would replace a variable that has the password too. Beside --context or --credentials, that variable is
+	// not read in any case.
+	inVariable := hasPassword && g.User == EnvSetting("user") && g.Context == "" && g.credentials == ""
+	if name != "" && !inVariable && g.token == "" && (g.Context == "" || cmd.Flags().Changed("user")) {
 		flags = append(flags, "--user="+name)
 	}
 	return flags

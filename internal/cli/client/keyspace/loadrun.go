@@ -113,11 +113,6 @@ func (l *loading) line(words []string) string {
 		return ""
 	}
 	flags := l.connector.Flags
-	// A pipeline runs the line in the same environment. The flag would replace a variable that has the password too.
-	name, _, hasPassword := strings.Cut(connect.EnvSetting("user"), ":")
-	if hasPassword && l.program.Globals.Context == "" {
-		flags = slices.DeleteFunc(slices.Clone(flags), func(flag string) bool { return flag == "--user="+name })
-	}
 	if dash := slices.Index(words, "--"); dash >= 0 {
 		return shell.ToCluster(flags, words[:dash]...) + " " + shell.Command(words[dash:]...)
 	}

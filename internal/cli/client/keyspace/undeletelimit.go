@@ -10,6 +10,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
+	"holdfast/internal/cli/connect"
 	"holdfast/internal/feature/diagnose/remedy"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/shell"
@@ -50,7 +51,9 @@ func (u *undeletion) limitHint(ctx context.Context, w *keyWriter, err error) str
 // endpoints stay in any case, so that the command cannot reach another cluster.
 func (u *undeletion) flagsForRoot() []string {
 	isRoots := func(flag string) bool { return flag == "--user=root" || strings.HasPrefix(flag, "--secret-file=") }
-	if slices.ContainsFunc(u.connection, isRoots) {
+	login := u.cmd.Flag("user").Value.String()
+	rootInVariable := strings.HasPrefix(login, "root:") && login == connect.EnvSetting("user")
+	if rootInVariable || slices.ContainsFunc(u.connection, isRoots) {
 		return u.connection
 	}
 	trust := slices.DeleteFunc(slices.Clone(u.connection), func(flag string) bool {
