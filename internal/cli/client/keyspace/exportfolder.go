@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"holdfast/internal/cli/child"
 	"holdfast/internal/cli/cmdline"
 	"holdfast/internal/cli/connect"
 	"holdfast/internal/cli/keydir"
@@ -119,7 +120,11 @@ func (e *folderExport) reload(ctx context.Context) error {
 		run.Stdout = run.Stderr
 	}
 	run.Cancel, run.WaitDelay = func() error { return run.Process.Signal(syscall.SIGTERM) }, reloadGrace
-	if err := runTied(run); err != nil {
+	ended, err := child.Start(run, true)
+	if err == nil {
+		err = <-ended
+	}
+	if err != nil {
 		return fmt.Errorf("the files are in place, but the command %s failed: %w", shell.Quote(e.command[0]), err)
 	}
 	return e.dir.MarkReloaded(e.command)

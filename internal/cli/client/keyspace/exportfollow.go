@@ -15,6 +15,7 @@ import (
 	"holdfast/internal/cli/cmdline"
 	"holdfast/internal/cli/connect"
 	"holdfast/internal/cli/keydir"
+	"holdfast/internal/lib/throttle"
 )
 
 const (
@@ -58,7 +59,7 @@ func (f *follower) run(ctx context.Context) error {
 		if revision == 0 {
 			// The next attempt logs in anew. A restored etcd never answers a request with a token from before.
 			f.disconnect()
-			sleep(ctx, wait)
+			throttle.Sleep(ctx, wait)
 			continue
 		}
 		if !f.watch.covers(revision) {
@@ -179,12 +180,4 @@ func (f *follower) reloadIfDue(ctx context.Context) time.Duration {
 	f.reloadAt = time.Now().Add(f.reloadPause)
 	cmdline.Warn(f.cmd, "%v. The next attempt is in %v.", err, f.reloadPause)
 	return f.reloadPause
-}
-
-// sleep waits until the time has passed or ctx has ended.
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	}
 }

@@ -6,6 +6,8 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc/connectivity"
+
+	"holdfast/internal/lib/throttle"
 )
 
 // After a change, a prefix is read when it has been quiet for quietTime, but after maxSettleTime at the latest.
@@ -35,7 +37,7 @@ func watchPrefix(ctx context.Context, client *clientv3.Client, prefix string, re
 			default:
 			}
 		}
-		sleep(ctx, retryPause) // a watch that is always refused must not make the reads spin
+		throttle.Sleep(ctx, retryPause) // a watch that is always refused must not make the reads spin
 	}()
 	go func() {
 		// If no member is left, the cluster may come back from a backup. The watch would then resume in silence, and

@@ -6,10 +6,10 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
-	"runtime"
 	"syscall"
 	"time"
 
+	"holdfast/internal/cli/child"
 	"holdfast/internal/cli/cmdline"
 	"holdfast/internal/cli/terminal"
 )
@@ -103,20 +103,8 @@ func (j *job) start() (<-chan error, error) {
 	if j.stdin {
 		command.Stdin = cmd.InOrStdin()
 	}
-	if j.stopWhenLost {
-		dieWithParent(command)
-	}
-	started, ended := make(chan error), make(chan error, 1)
-	go func() {
-		// For Linux, the parent is the thread that has started the child. The lock keeps Go from ending that thread.
-		runtime.LockOSThread()
-		defer runtime.UnlockOSThread()
-		err := command.Start()
-		if started <- err; err == nil {
-			ended <- command.Wait()
-		}
-	}()
-	err := <-started
+	// A command that must stop with the lease also stops if this process is killed, and so can no longer renew it.
+	ended, err := child.Start(command, j.stopWhenLost)
 	j.child = command.Process
 	return ended, err
 }

@@ -2,17 +2,10 @@ package leases
 
 import (
 	"os"
-	"os/exec"
 	"slices"
-	"syscall"
 
 	"github.com/prometheus/procfs"
 )
-
-// dieWithParent has the kernel kill the command if this process is killed, and so can no longer renew the lease.
-func dieWithParent(command *exec.Cmd) {
-	command.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-}
 
 // A family finds the processes of a job. A process group for the job would be simpler, but only one group can read
 // the terminal and get its Ctrl-C, and the caller's script or pipeline needs both too.

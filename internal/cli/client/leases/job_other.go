@@ -2,13 +2,7 @@
 
 package leases
 
-import (
-	"os"
-	"os/exec"
-)
-
-// dieWithParent does nothing, because only Linux has the means.
-func dieWithParent(*exec.Cmd) {}
+import "os"
 
 // A family finds the processes of a job. It finds further ones only on Linux.
 type family struct{ marker string }
