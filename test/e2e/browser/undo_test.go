@@ -51,7 +51,8 @@ func wantKeys(t testing.TB, c *clientv3.Client, prefix string, want map[string]s
 // runShown runs a command of a page in a shell.
 func runShown(t testing.TB, command string) {
 	t.Helper()
-	cmd := exec.CommandContext(servertest.Within(t), "bash", "-c", `holdfast() { "$0" "$@"; }; `+command, servertest.Binary(t))
+	binary := servertest.Binary(t) // the first call builds it, which must not use up the command's time
+	cmd := exec.CommandContext(servertest.Within(t), "bash", "-c", `holdfast() { "$0" "$@"; }; `+command, binary)
 	cmd.Dir = t.TempDir()
 	out, err := cmd.CombinedOutput()
 	if err != nil {
