@@ -75,9 +75,14 @@ func clockRevision(cmd *cobra.Command, o *restore.Options, now time.Time) (ident
 	return clock, plausible
 }
 
-// adviseOnBump says when the default revision is too low, unless it follows from the clock.
+// adviseOnBump says when the default revision is too low.
 func adviseOnBump(cmd *cobra.Command, o *restore.Options, r *restore.Result) {
-	if r.Bump == 0 || o.MinRevision > 0 || cmd.Flags().Changed("bump-revision") {
+	if r.Bump == 0 || cmd.Flags().Changed("bump-revision") {
+		return
+	}
+	if o.MinRevision > 0 { // an earlier restore or recovery may have begun ahead of the clock, which the source cannot show
+		fmt.Fprintln(cmd.ErrOrStderr(), "If the cluster was restored from another place or recovered within the last day, "+
+			"clients may know higher revisions: restart those that watch.")
 		return
 	}
 	if o.Timeline == "" {
@@ -85,7 +90,11 @@ func adviseOnBump(cmd *cobra.Command, o *restore.Options, r *restore.Result) {
 			"has served clients, they know revisions above %d: then restore again with --bump-revision=%d, or a billion "+
 			"more for each further restore.\n", o.From, r.Revision, r.Bump+safeBump)
 	}
-	fmt.Fprintln(cmd.ErrOrStderr(), adviseAfterRecovery(r.Revision-ident.Revision(r.Bump), r.Bump, time.Now()))
+	advice := adviseAfterRecovery(r.Revision-ident.Revision(r.Bump), r.Bump, time.Now())
+	if len(o.Members) > 1 {
+		advice += " All members need the same number."
+	}
+	fmt.Fprintln(cmd.ErrOrStderr(), advice)
 }
 
 // adviseAfterRecovery says how to restore a revision of a cluster whose revisions have followed the clock since.
@@ -96,6 +105,5 @@ func adviseAfterRecovery(restored ident.Revision, defaultBump int64, now time.Ti
 	if !ok {
 		return condition + "set the clock of this machine, and restore again."
 	}
-	return fmt.Sprintf("%srestore again with --bump-revision=%d, and give all members that same number.",
-		condition, max(bump, defaultBump))
+	return fmt.Sprintf("%srestore again with --bump-revision=%d.", condition, max(bump, defaultBump))
 }

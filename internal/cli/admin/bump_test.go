@@ -106,12 +106,14 @@ func TestRevisionOfARestore(t *testing.T) {
 		if by, _ := bump("--bump-revision=7"); by != 7 {
 			t.Errorf("%v raises by %d instead of 7", source, by)
 		}
-		if by, _ := bump("--bump-revision=0", "--mark-compacted=false"); by != 0 {
+		if by, _ := bump("--bump-revision=0"); by != 0 {
 			t.Errorf("%v raises by %d instead of 0", source, by)
 		}
 
 		name := "from " + source[0]
-		run(append(source, "--data-dir="+in(name))...)
+		if _, said := run(append(source, "--data-dir="+in(name))...); !strings.Contains(said, "restart those that watch") {
+			t.Errorf("%v does not say where the clock is not enough: %s", source, said)
+		}
 		serve(name, func(string) {})
 		latest := t.TempDir()
 		run("restore", in("archive"), "--data-dir="+latest)

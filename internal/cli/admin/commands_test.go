@@ -32,8 +32,9 @@ func (t *tool) execute(args ...string) (out, notes string, err error) {
 	root := &cobra.Command{Use: "holdfast", SilenceUsage: true, SilenceErrors: true}
 	if args[0] != "restore" && args[0] != "archive" { // the client's commands are slow to build, and cobra never frees their flags
 		client.AddTo(root, connect.Version{}, t.openHistory)
+	} else {
+		root.AddCommand(&cobra.Command{Use: "snapshot"}) // in the program, package client adds it
 	}
-	root.AddCommand(&cobra.Command{Use: "snapshot"}) // in the program, package client adds it
 	t.addTo(root)
 	root.AddCommand(t.keyCommand())
 	var stdout, stderr bytes.Buffer

@@ -57,7 +57,8 @@ func doctorCommand() *cobra.Command {
 			summary.Findings, err = examineDirectory(cmd, dataDir, &keys)
 		} else {
 			summary, err = doctor.Cluster(cmd.Context(), doctor.Options{Spec: to.Spec, Timeout: to.Timeout,
-				ConnectionFlags: to.Flags, DefaultEndpoint: to.DefaultEndpoint, Installed: connect.Installed()})
+				ConnectionFlags: to.Flags, DefaultEndpoint: to.DefaultEndpoint, PeerList: to.PeerList,
+				Installed: connect.Installed()})
 		}
 		if err != nil {
 			return err

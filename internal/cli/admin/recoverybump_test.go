@@ -16,7 +16,7 @@ func TestAdvisedBumpPassesARecovery(t *testing.T) {
 	const restored = 1234
 	now := time.Date(2027, 1, 4, 0, 0, 0, 0, time.UTC)
 	advice := adviseAfterRecovery(restored, safeBump, now)
-	found := regexp.MustCompile(`--bump-revision=(\d+000000000), and give all members`).FindStringSubmatch(advice)
+	found := regexp.MustCompile(`--bump-revision=(\d+000000000)\.`).FindStringSubmatch(advice)
 	if found == nil {
 		t.Fatalf("the advice is: %s", advice)
 	}

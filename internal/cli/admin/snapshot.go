@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"holdfast/internal/cli/cmdline"
 	"holdfast/internal/cli/output"
@@ -117,6 +118,7 @@ type memberFlags struct {
 	suffix        string // of the default data directory's name
 	bump          uint64
 	markCompacted bool
+	markFlag      *pflag.Flag // of markCompacted; nil if the command has none
 	keys          newDirKeys
 }
 
@@ -139,6 +141,7 @@ func (g *memberFlags) addBumpFlags(c *cobra.Command, defaultBump uint64) {
 	f := c.Flags()
 	f.Uint64Var(&g.bump, "bump-revision", defaultBump, "how much to raise the revision, so that no revision is used twice; 0 leaves it unchanged")
 	f.BoolVar(&g.markCompacted, "mark-compacted", defaultBump > 0, "mark everything up to the raised revision as compacted, so that watchers list their keys again; needed with --bump-revision")
+	g.markFlag = f.Lookup("mark-compacted")
 }
 
 // options checks the flags with the server's own parser, and returns the options to restore from the path from.
@@ -152,6 +155,9 @@ func (g *memberFlags) options(from string) (restore.Options, error) {
 	}
 	if err := c.CheckBootstrap(); err != nil {
 		return restore.Options{}, err
+	}
+	if g.bump == 0 && g.markFlag != nil && !g.markFlag.Changed {
+		g.markCompacted = false // its default goes with the default bump
 	}
 	if g.bump > 0 != g.markCompacted {
 		return restore.Options{}, cmdline.BadArguments("--mark-compacted must be given with --bump-revision above 0, and only then: watchers must list their keys again when revisions are raised")

@@ -48,7 +48,8 @@ func statusCommand() *cobra.Command {
 			return cmdline.BadArguments("--write-out is %q, but status supports simple, json and table", form)
 		}
 		s, err := doctor.Cluster(cmd.Context(), doctor.Options{Spec: to.Spec, Timeout: to.Timeout,
-			ConnectionFlags: to.Flags, DefaultEndpoint: to.DefaultEndpoint, Installed: connect.Installed(), Quick: true})
+			ConnectionFlags: to.Flags, DefaultEndpoint: to.DefaultEndpoint, PeerList: to.PeerList,
+			Installed: connect.Installed(), Quick: true})
 		if err != nil {
 			return cmdline.BadArguments("%w", err)
 		}

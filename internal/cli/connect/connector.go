@@ -24,6 +24,7 @@ import (
 	"holdfast/internal/cli/cmdline"
 	"holdfast/internal/cli/output"
 	"holdfast/internal/cli/terminal"
+	"holdfast/internal/feature/diagnose/remedy"
 	"holdfast/internal/lib/tlsconf"
 )
 
@@ -37,9 +38,10 @@ type Connector struct {
 	SecretFile string            // of the cluster, or empty
 	transfer   *transferProgress // progress of large answers
 
-	DefaultEndpoint bool       // the user has named no cluster
-	serveHint       *serveHint // nil except at a terminal, with the default endpoint
-	denials         *denials   // nil except at a terminal
+	DefaultEndpoint bool        // the user has named no cluster
+	PeerList        remedy.Fact // Yes if the endpoints are from the list of this machine's member
+	serveHint       *serveHint  // nil except at a terminal, with the default endpoint
+	denials         *denials    // nil except at a terminal
 }
 
 // Connector reads the environment, checks the settings, and asks for a password if necessary. It
@@ -111,6 +113,7 @@ func (f *Program) Connector(cmd *cobra.Command) (*Connector, error) {
 	c.DefaultEndpoint = g.usesDefaultEndpoint(cmd) && peers == nil
 	if peers != nil { // the commands in advice do not find the peers by themselves
 		c.Flags = append(c.Flags, "--endpoints="+strings.Join(peers, ","))
+		c.PeerList = remedy.Yes
 	}
 	if terminal.ScreenOf(cmd, stderr).Terminal {
 		c.denials = &denials{}

@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/spf13/cobra"
+
+	"holdfast/internal/feature/diagnose/remedy"
 )
 
 // A command gets the service's peers only if it asks for that, names no cluster, and finds the local member down.
@@ -63,7 +65,7 @@ func TestPeersInsteadOfTheLocalMember(t *testing.T) {
 		if got != c.want || strings.Contains(said.String(), "its peers are asked") != replaced {
 			t.Errorf("%s: the endpoints are %s, and it says %q", name, got, &said)
 		}
-		if replaced && (to.DefaultEndpoint || strings.Join(to.Flags, " ") != "--endpoints="+c.want) {
+		if replaced && (to.DefaultEndpoint || to.PeerList != remedy.Yes || strings.Join(to.Flags, " ") != "--endpoints="+c.want) {
 			t.Errorf("%s: advice gets the flags %v", name, to.Flags)
 		}
 	}

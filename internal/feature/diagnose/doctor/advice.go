@@ -34,7 +34,7 @@ var remedyMark = regexp.MustCompile(`\{remedy:([a-z-]+)\}`)
 
 // shape returns what the preconditions of remedies read.
 func (f *facts) shape() remedy.Shape {
-	s := remedy.Shape{Installed: f.installed}
+	s := remedy.Shape{Installed: f.installed, PeerList: f.peerList}
 	if len(f.members) > 0 {
 		s.Alone, s.Quorum = remedy.Known(len(f.members) == 1), remedy.Known(f.hasQuorum())
 	}

@@ -31,6 +31,7 @@ type Options struct {
 	Timeout         time.Duration       // time limit of each request; 0 means 5 s
 	Limits          Limits              // the zero value means DefaultLimits
 	ConnectionFlags []string            // the flags to reach the cluster, for the commands in the advice
+	PeerList        remedy.Fact         // what is known of --peers if no member answers
 	DefaultEndpoint bool                // the user has named no cluster, so Spec has the default endpoint
 	Installed       remedy.Fact         // whether this machine has a member
 	// Quick limits the examination to what the members report. It reads no keys, compares no hashes, and asks other
@@ -92,6 +93,7 @@ type facts struct {
 	limits          Limits
 	connectionFlags []string
 	defaultEndpoint bool
+	peerList        remedy.Fact
 	installed       remedy.Fact
 	forConsole      bool
 	now             time.Time
@@ -157,7 +159,7 @@ func observeMembers(ctx context.Context, o *Options) (*facts, error) {
 	}
 	config.Logger = zap.NewNop() // problems are reported as findings
 	f := &facts{limits: o.Limits, connectionFlags: o.ConnectionFlags, defaultEndpoint: o.DefaultEndpoint,
-		installed: o.Installed, now: time.Now()}
+		installed: o.Installed, peerList: o.PeerList, now: time.Now()}
 	f.cluster = explore(o.Spec.Endpoints, o.Quick, func(p *probe) { p.observe(ctx, o, *config) })
 	return f, nil
 }
