@@ -8,7 +8,7 @@
 //	A3  The file goes on only from a state that the cluster once had: its hash is compared with that of the
 //	    cluster after each start, and once a day.
 //	A4  Nothing of another history gets into the file or replaces it. The file is set aside first, and it
-//	    stays in place while the cluster has a lower revision.
+//	    stays in place once the cluster was found at a lower revision.
 //
 // The file begins as a snapshot of the cluster. A watch adds the revisions after it. Leases, users and the
 // compacted revision are polled. If the cluster cannot deliver the next revision, for example because it was

@@ -240,6 +240,9 @@ func (s *session) verifyHash(ctx context.Context, r *source.Remote) error {
 	case hash != want.Sum && !want.Unordered:
 		return s.fatal(fmt.Errorf("%w at revision %d: its hash is %08x, and that of the cluster %08x", errDiffers, at, hash, want.Sum))
 	}
+	if err := s.endHold(); err != nil {
+		return err
+	}
 	s.proved = time.Now()
 	s.Logger.Info("the file is equal to the cluster", zap.Int64("revision", int64(at)), zap.String("hash", fmt.Sprintf("%08x", hash)))
 	s.updateStatus(func(status *Status) { status.ProvedAt = s.proved })

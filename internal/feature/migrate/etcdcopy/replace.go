@@ -6,19 +6,22 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"strings"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.uber.org/zap"
 
 	"holdfast/internal/feature/migrate/etcdfile"
+	"holdfast/internal/lib/directory"
 	"holdfast/internal/lib/ident"
 )
 
 // A file that cannot go on may be the last copy of a lost cluster. So a new copy replaces it only if that is a later
-// state of the same history (A4). These functions remember nothing but the file, so a restart changes no decision.
+// state of the same history (A4). These functions remember nothing but files, so a restart changes no decision.
 
 // errAhead means that the file stays, because the cluster has lost what the file has.
-var errAhead = errors.New("the cluster has a lower revision than the file")
+var errAhead = errors.New("the cluster was found at a lower revision than the file")
 
 // giveUpFile notes that the file cannot go on.
 func (k *Copier) giveUpFile() {
@@ -28,14 +31,31 @@ func (k *Copier) giveUpFile() {
 	}
 }
 
-// refuseOlder returns errAhead if there is a file with a higher revision than the cluster's.
+// heldSuffix is added to the name of the file for a note that the cluster was behind it. An empty cluster soon passes the
+// file's revision, and that must not end the alarm.
+const heldSuffix = ".held"
+
+// refuseOlder returns errAhead if there is a file, and the cluster has or once had a lower revision.
 func (k *Copier) refuseOlder(latest ident.Revision) error {
-	if _, err := os.Stat(k.File); latest >= k.stale || errors.Is(err, fs.ErrNotExist) {
-		return nil
+	note := k.File + heldSuffix
+	if _, err := os.Stat(k.File); errors.Is(err, fs.ErrNotExist) {
+		return k.endHold()
 	}
-	return fmt.Errorf("%w, %d against %d, so it may have lost its data; %s stays as it is until you move it away",
-		errAhead, latest, k.stale, k.File)
+	if _, err := os.Stat(note); err != nil {
+		if latest >= k.stale {
+			return nil
+		}
+		text := fmt.Sprintf("The cluster was at revision %d, and the file at %d.\n", latest, k.stale)
+		if err := directory.Replace(vfs.Default, note, note+".part", strings.NewReader(text)); err != nil {
+			return errors.Join(errAhead, err)
+		}
+	}
+	return fmt.Errorf("%w, so it may have lost its data; %s stays at revision %d until you move it away; "+
+		"if the cluster has that data again, restart this command", errAhead, k.File, k.stale)
 }
+
+// endHold removes the note of refuseOlder.
+func (k *Copier) endHold() error { return os.RemoveAll(k.File + heldSuffix) }
 
 // restoreGap is half of the least amount by which a restore or a recovery raises the revision.
 const restoreGap = 500_000_000

@@ -68,13 +68,17 @@ func TestEmptyClusterIntegration(t *testing.T) {
 		must(t, s.Ready())
 		mustKeep(k)
 	}))
+	putKeys(t, c, "new", 30) // the empty cluster passes the file's revision
 	k = newCopier(t, s.Endpoint(), file)
 	must(t, during(t, k, func() {
 		mustKeep(k)
 		must(t, os.Rename(file, file+".moved"))
 		level(t, k, c)
 	}))
-	mustHave(t, file, 0, 0)
+	mustHave(t, file, 30, 0)
+	if _, err := os.Stat(file + heldSuffix); err == nil {
+		t.Error("the note has outlived the file")
+	}
 }
 
 // While the command is stopped, the cluster compacts. A new copy replaces the file only if it is of the same history.

@@ -18,7 +18,7 @@ type Status struct {
 	Latest   ident.Revision // of the cluster, when it last answered
 	Lag      time.Duration  // for how long the cluster has had a revision that the file lacks
 	Error    string         // why the file is not kept current at the moment, or ""
-	Ahead    bool           // the file has a higher revision than the cluster, and stays as it is
+	Ahead    bool           // the cluster was found behind the file, which stays as it is
 
 	Copied, ToCopy int64 // bytes of a snapshot that is on its way
 
