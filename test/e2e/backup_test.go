@@ -272,7 +272,7 @@ func TestBackupWithoutItsDisk(t *testing.T) {
 func TestPlacesIntegration(t *testing.T) {
 	t.Parallel()
 	dir, nobody := t.TempDir(), "--endpoints="+servertest.FreeAddress(t)
-	for _, place := range []string{"s3://bucket/prefix", "-"} {
+	for _, place := range []string{"s3://bucket/prefix", "s3:/bucket/prefix", "ann@nas:/backups", "-"} {
 		for _, args := range [][]string{
 			{"backup", place, nobody}, {"backup", "list", place}, {"backup", "verify", place},
 			{"restore", dir, "--data-dir=" + place}, {"follow", "keep-etcd", "--file=" + place, nobody},

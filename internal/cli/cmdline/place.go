@@ -2,6 +2,7 @@ package cmdline
 
 import (
 	"fmt"
+	"regexp"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -52,8 +53,12 @@ func checkPathFlag(f *pflag.Flag, value string) error {
 
 const onlyArchive = "To keep copies in a bucket, start the members with --archive=s3://BUCKET/PREFIX."
 
+// remotePath matches a URL whose two slashes a script has cleaned to one, and the host:/path of scp. A drive of Windows
+// has a single letter.
+var remotePath = regexp.MustCompile(`^[\w.@-]{2,}:/`)
+
 func refuseURL(what, path string) error {
-	if !config.IsURL(path) {
+	if !config.IsURL(path) && !remotePath.MatchString(path) {
 		return nil
 	}
 	return &Error{Code: ExitBadArguments, Hint: onlyArchive,
