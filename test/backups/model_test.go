@@ -72,6 +72,11 @@ func (f *folder) successor() []*save {
 
 // expected returns the only save that a restore may choose by itself, or nil. If certain, it must not fail.
 func (f *folder) expected() (s *save, certain bool) {
+	for _, file := range f.files {
+		if file.headerLost && file.previous == nil { // it may be of any history
+			return nil, false
+		}
+	}
 	certain = !slices.ContainsFunc(f.names(), func(name string) bool { return f.files[name].headerLost })
 	for _, s := range slices.Backward(f.successor()) {
 		if f.intact(s) {

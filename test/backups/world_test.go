@@ -114,7 +114,7 @@ func (w *world) backUp(of *site, full bool) {
 	}
 	s.revision, w.local.files[result.Name] = result.Revision, file{save: s}
 	for _, name := range result.Removed {
-		if f := w.local.files[name]; f.history != s.history && !f.headerLost {
+		if f := w.local.files[name]; f.history != s.history && (!f.headerLost || f.previous == nil) {
 			w.t.Fatalf("B4: --keep has removed %s of another history", name)
 		}
 		delete(w.local.files, name)

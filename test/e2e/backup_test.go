@@ -348,7 +348,7 @@ func TestRestoredIdentityIntegration(t *testing.T) {
 	}
 }
 
-// --keep must not remove the only intact backups. A damaged header is no sign of a second cluster.
+// --keep must not remove the only intact backups. Nor may it remove one whose header is damaged.
 func TestBackupBesideDamagedFiles(t *testing.T) {
 	t.Parallel()
 	b := &backedUp{t: t, server: servertest.Start(t), dir: t.TempDir()}
@@ -375,10 +375,13 @@ func TestBackupBesideDamagedFiles(t *testing.T) {
 	b.save("000006-full.backup", "--full")
 	damage("000005-full.backup", inHeader)
 	b.run(1, "unknown", "backup", "list", b.dir)
-	r := servertest.Run(t, "", "restore", b.dir, "--data-dir", filepath.Join(t.TempDir(), "restored"))
-	if r.Code != 0 {
-		t.Errorf("restore exits with %d and says %s", r.Code, r.Stderr)
+	restored := filepath.Join(t.TempDir(), "restored")
+	b.run(1, "nothing tells the age and the history of", "restore", b.dir, "--data-dir", restored)
+	b.save("makes you choose", "--keep=1")
+	if err := os.Remove(b.file("000005-full.backup")); err != nil {
+		t.Fatal(err)
 	}
+	b.run(0, "", "restore", b.dir, "--data-dir", restored)
 }
 
 // Two clusters with one id take turns in a directory. --keep removes only a cluster's own backups, also when the cluster

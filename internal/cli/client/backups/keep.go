@@ -70,7 +70,7 @@ func (r *retention) prune(ctx context.Context, cmd *cobra.Command, keep int) (re
 		cmdline.Warn(cmd, "--keep leaves the backups from before a restore or a recovery: %s", strings.Join(replaced, " "))
 	}
 	if backup.Undecided(r.dir.Chains()) != nil {
-		cmdline.Warn(cmd, "the directory has backups of several histories, so restore makes you choose. \"%s\" shows them.",
+		cmdline.Warn(cmd, "restore cannot tell which backup is the right one, and makes you choose. \"%s\" says why.",
 			shell.Command("holdfast", "backup", "list", r.path))
 	}
 	removed, locked, err := r.dir.Prune(ctx, keep, r.foreign)

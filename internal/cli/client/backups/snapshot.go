@@ -186,6 +186,8 @@ func (e *staleError) Error() string {
 
 // catchUp makes a linearizable read. If that succeeds, a snapshot of the member has all writes acknowledged so far.
 func catchUp(ctx context.Context, client *clientv3.Client, timeout time.Duration) error {
+	// The wait for a member that is restarting must not count as a lack of quorum. The snapshot reports any error.
+	_, _ = pb.NewMaintenanceClient(client.ActiveConnection()).Status(ctx, &pb.StatusRequest{}, grpc.WaitForReady(true))
 	if deadline, limited := ctx.Deadline(); limited {
 		timeout = time.Until(deadline) / 2 // the rest is for the snapshot
 	}

@@ -351,7 +351,7 @@ func TestPick(t *testing.T) {
 }
 
 // Keep deletes whole chains, the last file first (K4). Chains that cannot be restored do not count
-// as kept.
+// as kept, and one without a header stays.
 func TestKeep(t *testing.T) {
 	fs := vfs.NewMem()
 	d := open(t, fs)
@@ -369,10 +369,10 @@ func TestKeep(t *testing.T) {
 		t.Errorf("removed %v, %v", removed, err)
 	}
 	removed, _, err := d.Prune(t.Context(), 1, noneForeign)
-	if fmt.Sprint(removed) != "[000002-changes.backup 000001-full.backup 000003-full.backup]" || err != nil {
+	if fmt.Sprint(removed) != "[000002-changes.backup 000001-full.backup]" || err != nil {
 		t.Errorf("removed %v, %v", removed, err)
 	}
-	if got := describe(d.Chains()); got != "000004-full.backup 0-40, 000005-changes.backup 40-50, | " {
+	if got := describe(d.Chains()); got != "000003-full.backup 0-0!, | 000004-full.backup 0-40, 000005-changes.backup 40-50, | " {
 		t.Errorf("left %s", got)
 	}
 	if next := write(t, d, 50, 60); next.Name != "000006-changes.backup" {

@@ -118,7 +118,24 @@ func successor(histories []History) (History, error) {
 	return last, nil
 }
 
-// Undecided returns a *ChoiceError if the headers do not tell which backup of a directory is the newest.
+// unknownHistory returns an error if a full backup has no readable header. It may be the newest, or the only one of the
+// right history. Its number does not tell.
+func unknownHistory(chains []Chain) error {
+	i := slices.IndexFunc(chains, Chain.isUnknown)
+	if i < 0 {
+		return nil
+	}
+	problem := chains[i].needs("nothing tells the age and the history of")
+	if History(chains).newestUsable() == nil {
+		return fmt.Errorf("%w: %w", ErrEmpty, problem)
+	}
+	return &ChoiceError{problem.Error(), Histories(chains)}
+}
+
+// isUnknown reports whether the chain begins with a full backup whose header cannot be read.
+func (c Chain) isUnknown() bool { return namedFull(c[0].Name) && !c[0].hasHeader() }
+
+// Undecided returns an error if the headers do not tell which backup of a directory is the newest.
 func Undecided(chains []Chain) error {
 	if len(chains) == 0 {
 		return nil
@@ -129,6 +146,9 @@ func Undecided(chains []Chain) error {
 
 // newestHistory returns the history that succeeds all others, provided that its last chain is certain to be the newest.
 func newestHistory(chains []Chain) (History, error) {
+	if err := unknownHistory(chains); err != nil {
+		return nil, err
+	}
 	history, err := successor(Histories(chains))
 	if err != nil {
 		return nil, err
@@ -157,7 +177,7 @@ type ChoiceError struct {
 }
 
 func (e *ChoiceError) Error() string {
-	lines := []string{e.reason + ". Choose one for \"holdfast restore\", or move the files of the others away:"}
+	lines := []string{e.reason + ". Choose one for \"holdfast restore\", or move the other files away:"}
 	for _, h := range e.histories {
 		lines = append(lines, "  "+h.describe())
 	}

@@ -126,6 +126,27 @@ func TestCopyOfLostDirectory(t *testing.T) {
 	}
 }
 
+// A full backup without a header may be of any history and any age, so every way to pick a backup asks (K6).
+func TestUnknownFullBackup(t *testing.T) {
+	fs := vfs.NewMem()
+	d := open(t, fs)
+	write(t, d, 0, 20)
+	write(t, d, 0, 10)
+	put(t, fs, "000001-full.backup", nil)
+	chains := list(t, fs)
+	_, latest := Latest(chains)
+	_, byTime := AtTime(chains, minute(30))
+	_, byRevision := AtRevision(chains, 10)
+	for _, err := range []error{latest, byTime, byRevision, Undecided(chains)} {
+		if text := fmt.Sprint(err); !strings.Contains(text, "000001-full.backup") || !offeredTime.MatchString(text) {
+			t.Errorf("got %v", err)
+		}
+	}
+	if _, err := AtTime(chains, minute(10)); err != nil {
+		t.Errorf("the offered time: %v", err)
+	}
+}
+
 // A directory that begins again takes other numbers, and no file counts as missing between the two.
 func TestNumbersFromTheClock(t *testing.T) {
 	copied := vfs.NewMem()

@@ -30,12 +30,6 @@ func Latest(chains []Chain) (Chain, error) {
 	if !chain.Whole() {
 		return nil, withWayBack(chains, chain.needs("the latest backup needs"))
 	}
-	// A file without a header may be of any history. Its number is all that is left to tell its age.
-	for _, f := range slices.Concat(chains...) {
-		if !f.hasHeader() && numberIn(f.Name) > chain.last().Number {
-			return nil, withWayBack(chains, Chain{f}.needs("the latest backup may be"))
-		}
-	}
 	return chain, nil
 }
 
@@ -62,6 +56,9 @@ func withWayBack(chains []Chain, problem error) error {
 // that ends soonest after it and still has its history. If several histories have passed that revision, the error is a
 // *ChoiceError.
 func AtRevision(chains []Chain, revision ident.Revision) (Chain, error) {
+	if err := unknownHistory(chains); err != nil {
+		return nil, err
+	}
 	passed := slices.DeleteFunc(Histories(chains), func(h History) bool {
 		files := h.files()
 		return len(files) == 0 || files[len(files)-1].Revision < revision || files[0].FarAbove(Header{Revision: revision})
@@ -115,6 +112,9 @@ func AtTime(chains []Chain, at time.Time) (Chain, error) {
 				return usableUpTo(chains, chain[:i+1])
 			}
 		}
+	}
+	if err := unknownHistory(chains); err != nil {
+		return nil, err
 	}
 	earlier := upTo(chains, at)
 	if len(earlier) == 0 {

@@ -12,6 +12,7 @@ import (
 // chain then counts as the newest.
 //
 // It spares what a user has compressed: such copies, and a whole chain if one of its files exists only compressed.
+// It spares a full backup without a readable header, which may be the only one of another history.
 // A chain that the given keys do not open neither counts nor goes, because the keys may be the wrong ones; locked names
 // the first file of each old chain that stays for that reason. Nor does a chain count or go for which foreign is true.
 func (d *Dir) Prune(ctx context.Context, n int, foreign func(Chain) bool) (removed, locked []string, err error) {
@@ -53,7 +54,7 @@ func (d *Dir) surplus(ctx context.Context, chains []Chain, n int, intact func(Ch
 	}
 	for _, chain := range chains[:firstKept] {
 		switch {
-		case chain.hasCompressed():
+		case chain.hasCompressed(), chain.isUnknown():
 		case chain.locked(ctx, d.ring):
 			locked = append(locked, chain[0].Name)
 		default:
