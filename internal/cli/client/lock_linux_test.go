@@ -24,7 +24,7 @@ func TestLockedJob(t *testing.T) {
 	}
 	run(`echo text | $H lock a --stdin -- sed s/^/job:/`).is(t, 0, "job:text")
 	run(`echo text | { $H lock a -- cat; sed s/^/caller:/; }`).is(t, 0, "caller:text")
-	run(`$H lock a -- sh -c 'kill -HUP $PPID; kill -QUIT $PPID; $H lock a --timeout=0 true'`).is(t, 75, "somebody else holds")
+	run(`$H lock a -- sh -c 'trap "" HUP QUIT; kill -HUP $PPID; kill -QUIT $PPID; $H lock a --timeout=0 true'`).is(t, 75, "somebody else holds")
 	run(`nohup $H lock a -- sh -c 'kill -HUP $$; echo alive'`).is(t, 0, "alive")
 	run(`$H lock a --timeout=0 echo free`).is(t, 0, "free")
 	run(`$H lock a --timeout=1ns echo free`).is(t, 0, "free")

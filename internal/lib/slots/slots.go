@@ -3,7 +3,7 @@
 //
 // All keys below NAME/ are the queue of the lock NAME, in the order of their creation. A process has the key
 // NAME/<its lease in hexadecimal>, as with clientv3's Mutex. A slot that outlives its process is NAME/@<holder>.
-// The value of a key is a Ticket, which has a limit. A key with any other value has the limit 1.
+// The value of a key is a Ticket, which has a limit. Any other key or value has the limit 1.
 //
 // A key holds a slot if the number of keys before it is less than the smallest limit among them and itself. Keys of
 // the same revision count as before each other. With the limit 1, that is the rule of Mutex.
@@ -80,6 +80,16 @@ func NameOf(key string, lease int64, value []byte) (name string, ok bool) {
 		return name, ok && len(key)-slash <= len(KeptMark)+len("%FF")*MaxHolderBytes
 	}
 	return name, lease != 0 && key[slash+1:] == strconv.FormatInt(lease, 16)
+}
+
+// TicketIn returns the ticket by which a key counts in the queue of the lock name. A key that does not compete for that
+// lock has the limit 1, even if it has a ticket for a lock with a longer name.
+func TicketIn(name, key string, lease int64, value []byte) Ticket {
+	if lock, competes := NameOf(key, lease, value); !competes || lock != name {
+		return Ticket{Limit: 1}
+	}
+	t, _ := Parse(value)
+	return t
 }
 
 // Holders returns how many of the first keys of a queue hold a slot. The queue has n keys, and at returns the

@@ -155,7 +155,7 @@ func (b *browseCall) queue(name string, endings []string) (*holdfastpb.Queue, er
 			c := b.contender(row)
 			c.Key = []byte(ending) // the name can be long, so only those that are sent get it
 			queue.Contenders = append(queue.Contenders, c)
-			line.add(row)
+			line.add(name, row)
 		})
 		if err != nil {
 			return nil, err
@@ -172,7 +172,6 @@ func (b *browseCall) queue(name string, endings []string) (*holdfastpb.Queue, er
 	for _, c := range queue.Contenders {
 		if c.Created <= lastHolder {
 			queue.Holders++
-			queue.Blocker = nil // it shares the limit, as a lock with a longer name can
 		}
 	}
 	queue.All = int64(len(queue.Contenders))
@@ -195,14 +194,15 @@ func (b *browseCall) addOtherKeys(queue *holdfastpb.Queue, line *queueLine) erro
 	if err != nil {
 		return err
 	}
+	name := string(queue.Name)
 	oldest := queue.Contenders[0].Created + 1 // a key of the same revision is in the way too
 	for found := walk.Seek(keys.Start); found; found = walk.Next() {
 		row := walk.Row()
-		name, competes := slots.NameOf(string(row.Key()), int64(row.Lease), row.Value())
-		if competes && name == string(queue.Name) {
+		lock, competes := slots.NameOf(string(row.Key()), int64(row.Lease), row.Value())
+		if competes && lock == name {
 			continue
 		}
-		line.add(row)
+		line.add(name, row)
 		if int64(row.Create) < oldest {
 			oldest, queue.Blocker = int64(row.Create), b.contender(row)
 			queue.Blocker.Key = bytes.Clone(row.Key())
@@ -219,8 +219,8 @@ type queuedKey struct {
 	ticket  slots.Ticket
 }
 
-func (l *queueLine) add(row mvcc.Row) {
-	ticket, _ := slots.Parse(row.Value())
+func (l *queueLine) add(name string, row mvcc.Row) {
+	ticket := slots.TicketIn(name, string(row.Key()), int64(row.Lease), row.Value())
 	*l = append(*l, queuedKey{int64(row.Create), slots.Ticket{Limit: ticket.Limit, Once: ticket.Once}})
 	if len(*l) > 2*slots.MaxKeys {
 		l.sort()

@@ -26,6 +26,7 @@ func TestQueuesOfSemaphores(t *testing.T) {
 	}{
 		{"kept/@a", 0, 2}, {"kept/@b", 0, 2}, {"kept/@c", 0, 2},
 		{"mixed/1", 1, 3}, {"mixed/@timed", 2, 3}, {"mixed/3", 3, 0}, {"mixed/4", 4, 3},
+		{"nest/sub/@a", 0, 3}, {"nest/1", 1, 3},
 		{"plain/1", 1, 3}, {"plain/config", 0, 0}, {"plain/2", 2, 3},
 		{"users/@ann", 0, 0}, {"users/@bob", 1, 0},
 	} {
@@ -38,7 +39,7 @@ func TestQueuesOfSemaphores(t *testing.T) {
 		}
 	}
 	for user, want := range map[string]string{
-		"root":  "kept 2 of 3; mixed 2 of 4; plain 1 of 2; ",
+		"root":  "kept 2 of 3; mixed 2 of 4; nest 0 of 1; nest/sub 1 of 1; plain 1 of 2; ",
 		"alice": "kept 2 of 3; ",
 		"bob":   "",
 	} {

@@ -47,8 +47,12 @@ func describe(kv *mvccpb.KeyValue) string {
 // describeHolders returns a sentence that names the holders, or "" if there are none.
 func describeHolders(name string, v *view) string {
 	var names []string
-	for _, kv := range v.kvs[:v.holders()] {
-		if competes(name, kv) {
+	for _, kv := range v.kvs[:v.holders(name)] {
+		switch {
+		case !competes(name, kv):
+		case string(kv.Key) == slots.KeptKey(name, slots.LastRun):
+			names = append(names, fmt.Sprintf("the mark of the last run, which unlock --holder=%s removes", slots.LastRun))
+		default:
 			names = append(names, describe(kv))
 		}
 	}

@@ -60,6 +60,8 @@ With a proposal the command waits until it is elected, shows its key and proposa
 			args, command = splitCommand(cmd, args)
 		}
 		switch {
+		case o.own && cmd.ArgsLenAtDash() == 1 && len(args) > 2:
+			return cmdline.BadArguments("a command needs a proposal before it: elect NAME PROPOSAL -- COMMAND")
 		case len(args) != 1 && len(args) != 2:
 			return cmdline.BadArguments("elect takes one election name argument and an optional proposal argument")
 		case len(args) == 1 && !o.listen:
@@ -72,6 +74,7 @@ With a proposal the command waits until it is elected, shows its key and proposa
 			return cmdline.BadArguments("--stdin needs a command to run")
 		}
 		return untilSignal(f, cmd, func(ctx context.Context, s *session, p *output.Printer) error {
+			s.warnOfSlash(ctx, args[0])
 			if o.listen {
 				return s.observeElection(ctx, args[0], p)
 			}

@@ -41,13 +41,14 @@ func (j *job) run(s *session, lost <-chan loss) error {
 	if len(s.signals) > 0 {
 		return context.Canceled
 	}
-	// These signals would end this process, and leave the command running without the lock.
-	discarded := make(chan os.Signal, 1)
-	defer signal.Stop(discarded)
-	for _, sig := range []os.Signal{syscall.SIGHUP, syscall.SIGQUIT, syscall.SIGPIPE} {
+	// The first two would end this process, and leave the command running without the lock.
+	for _, sig := range append([]os.Signal{syscall.SIGHUP, syscall.SIGQUIT}, userSignals...) {
 		if !signal.Ignored(sig) { // under nohup, the command must inherit that the signal is ignored
-			signal.Notify(discarded, sig)
+			signal.Notify(s.signals, sig)
 		}
+	}
+	if !signal.Ignored(syscall.SIGPIPE) {
+		cmdline.IgnoreBrokenPipe()
 	}
 	ended, err := j.start()
 	if err != nil {
@@ -57,14 +58,12 @@ func (j *job) run(s *session, lost <-chan loss) error {
 		j.afterStart()
 	}
 	var kill, poll <-chan time.Time
-	stopping, how := false, syscall.SIGTERM
+	signalled, stopping, how := false, false, syscall.SIGTERM
 	for {
 		select {
 		case sig := <-s.signals:
-			// A terminal sends its signals to the command too, so those are not passed on.
-			if sig == syscall.SIGTERM && terminal.IsHoldfast(s.cmd) {
-				stopping = true
-				j.passOnTerm()
+			if j.passOn(sig) {
+				signalled, stopping = true, stopping || sig == syscall.SIGTERM
 			}
 		case l := <-lost:
 			lost = nil
@@ -78,6 +77,10 @@ func (j *job) run(s *session, lost <-chan loss) error {
 			j.signalAll(how)
 		case err = <-ended:
 			j.child = nil
+			// Other signals than SIGTERM can mean a reload. They have stopped the job if they have ended the command.
+			if exit, ok := errors.AsType[*exec.ExitError](err); ok && signalled && !exit.Exited() {
+				stopping = true
+			}
 		case <-poll:
 		}
 		if j.child != nil {
@@ -109,15 +112,27 @@ func (j *job) start() (<-chan error, error) {
 	return ended, err
 }
 
-// passOnTerm sends SIGTERM to the command alone, so that a server can stop its workers in its own order.
-func (j *job) passOnTerm() {
-	if j.beforeTerm != nil {
+// passOn sends a signal that this process has got to the command alone, so that a server can tell its workers in its
+// own order. It reports whether the signal is one to pass on.
+func (j *job) passOn(sig os.Signal) bool {
+	// The command has got a terminal's Ctrl-C itself, and many programs take a second one for an order to abort.
+	typed := (sig == os.Interrupt || sig == syscall.SIGQUIT) && inForeground()
+	if typed || !terminal.IsHoldfast(j.session.cmd) {
+		return false
+	}
+	if sig == syscall.SIGTERM && j.beforeTerm != nil {
 		j.beforeTerm()
 	}
-	if j.child != nil {
-		j.family.find(j.child) // while its descendants still have it as their parent
-		j.signal(j.child, syscall.SIGTERM)
+	if j.child == nil {
+		return true
 	}
+	j.family.find(j.child) // while its descendants still have it as their parent
+	if sig == syscall.SIGTERM {
+		j.signal(j.child, syscall.SIGTERM)
+	} else if err := j.child.Signal(sig); err != nil && !errors.Is(err, os.ErrProcessDone) {
+		cmdline.Warn(j.session.cmd, "the command could not be sent the signal %q: %v.", sig, err)
+	}
+	return true
 }
 
 // stopLeftovers is for a loss that was noticed only after the command had ended.

@@ -46,6 +46,7 @@ func listQueue(f *connect.Program, cmd *cobra.Command, name string) error {
 		return err
 	}
 	defer s.client.Close()
+	s.warnOfSlash(cmd.Context(), name)
 	var v *view
 	err = c.RequestWith(s.client, func(ctx context.Context, _ *clientv3.Client) (err error) {
 		v, err = s.hurried().read(ctx, queueOf(name))
@@ -54,7 +55,7 @@ func listQueue(f *connect.Program, cmd *cobra.Command, name string) error {
 	if err != nil {
 		return err
 	}
-	keys, holders := []listedKey{}, v.holders()
+	keys, holders := []listedKey{}, v.holders(name)
 	for i, kv := range v.kvs {
 		key := listKey(name, kv, i < holders)
 		if kv.Lease != 0 {
@@ -103,7 +104,7 @@ func listKey(name string, kv *mvccpb.KeyValue, holds bool) listedKey {
 	}
 	switch {
 	case !competes(name, kv):
-		key.State = "blocks"
+		key.State, key.Limit = "blocks", 1
 		return key // its value may be anybody's secret
 	case string(kv.Key) == slots.KeptKey(name, slots.LastRun):
 		key.State = "ran"

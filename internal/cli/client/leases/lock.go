@@ -35,12 +35,17 @@ smaller one applies while its key is in the queue. Any other key below <name>/ c
 
 A command finds its key in ETCD_LOCK_KEY, and the key's create_revision, with which it can guard its writes, in
 ETCD_LOCK_CREATE_REV. ETCD_LOCK_REV is the revision at which it got the lock. Its exit code is that of lock. Put --
-before a command that has flags. SIGTERM is passed on to it. After SIGINT, SIGTERM, SIGHUP or SIGQUIT, lock keeps the
-lock until the command has ended.
+before a command that has flags. After a signal, lock keeps the lock until the command has ended.
+
+` + signalHelp + `
 
 ` + lossHelp + `
 
 The exit code 75 means that the lock is busy, and that nothing was changed.`
+
+// signalHelp is a part of the help of lock and register.
+const signalHelp = `SIGTERM, SIGHUP, SIGINT, SIGQUIT, SIGUSR1 and SIGUSR2 are passed on to the command.
+In the foreground of a terminal, SIGINT and SIGQUIT are not, because its keys send them to the command too.`
 
 // lossHelp is a part of the help of lock and elect.
 const lossHelp = `If the key is deleted, or the lease cannot be renewed, the command is stopped and the exit code is an error. It gets
@@ -96,6 +101,7 @@ func lockCommand(f *connect.Program, o *lockOptions) *cobra.Command {
 // lock does all that takes a slot.
 func (o *lockOptions) lock(ctx context.Context, s *session, printer *output.Printer, name string,
 	command []string) (err error) {
+	s.warnOfSlash(ctx, name)
 	flags := s.cmd.Flags()
 	c, ticket := claim{name: name, ttl: o.ttl}, o.ticket()
 	if flags.Changed("timeout") {

@@ -37,6 +37,8 @@ func keptSlots(s *store) {
 	s.start(keep+"m3 --keep=forever --limit=3").exits(75, "has the limit 2, which applies instead of 3")
 	waiter := s.start("lock /app/reboot --limit=2 --holder=m3 --keep=forever")
 	s.awaitKeys("/app/reboot/", 3)
+	s.start("unlock /app/reboot --holder=m3").exits(0, "only waits", "keeps no slot")
+	s.start("unlock /app/reboot/ --holder=m1").exits(0, `another lock than "/app/reboot"`)
 	s.start("lock /app/reboot --list").exits(0, "holds │ m1 ", "forever", "holds │ rack/m2", "waits │ m3 ")
 	s.start("lock /app/reboot --list -w json --text").exits(0, `"key":"/app/reboot/@rack%2Fm2"`, `"secondsLeft":7`)
 	s.start("unlock /app/reboot --holder=rack/m2").exits(0, "has freed")
@@ -67,13 +69,19 @@ func deadWaiter(s *store) {
 }
 
 func keysInTheWay(s *store) {
+	s.start("lock /app/n/sub --limit=5 --keep=forever --holder=a").exits(0)
+	outer := s.start("lock /app/n --limit=5 --timeout=1 true").exits(75, "another key is in the way")
+	if strings.Count(outer.Output(), "is no key of the lock") != 1 {
+		s.t.Errorf("the key is not named once: %s", outer.Output())
+	}
 	s.do(clientv3.OpPut("/app/conf/@ann", "text"))
 	s.start("lock /app/conf --timeout=0 true").exits(75, "another key is in the way", `"/app/conf/@ann" is no key`)
 	s.start("lock /app/conf --once-within=1h true").exits(75, `"/app/conf/@ann" is no key`)
 	s.start("lock /app/conf --list").exits(0, "blocks")
 	s.start("lock /app/conf --holder=ann --keep=1h").exits(1, "left alone")
 	s.start("unlock /app/conf --holder=ann").exits(1, "left alone")
-	s.start("lock /app/conf true").says(`"/app/conf/@ann" is no key`, 1).send(syscall.SIGHUP).exits(1)
+	s.start("lock /app/conf true").says(`"/app/conf/@ann" is no key`, 1).send(syscall.SIGHUP).
+		exits(1, "a signal has ended the wait")
 	if kvs := s.keys("/app/conf/"); len(kvs) != 1 || string(kvs[0].Value) != "text" || kvs[0].Lease != 0 {
 		s.t.Errorf("the keys are %v", kvs)
 	}
@@ -94,6 +102,7 @@ func runsOnce(s *store) {
 	if s.text("runs") != "run\n" {
 		s.t.Errorf("the runs are %q", s.text("runs"))
 	}
+	s.start("lock /app/cron --timeout=0 true").exits(75, "the mark of the last run")
 	s.start("unlock /app/cron --holder=last-run").exits(0, "has freed")
 	long := s.start(once+" --holder=m7", "echo begun"+forever).says("begun", 1)
 	s.start("lock /app/cron --list").exits(0, "holds │ m7", "ran   │ m7")
@@ -151,6 +160,29 @@ func signals(s *store) {
 	s.start(fmt.Sprintf("lease revoke %x", lease)).exits(0)
 }
 
+// A server gets the signals for a reload or a stop. If one of them ends a shell, its child does not outlive the lock.
+func TestSignalsArePassedOnIntegration(t *testing.T) {
+	t.Parallel()
+	s := startStore(t, launch.Config{Size: 1})
+	start := func(line, script string) process {
+		cmd := s.command(line, script)
+		cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // like a service, it has no terminal
+		return process{servertest.StartProgram(t, cmd), t}.says("ready", 1)
+	}
+	const server = "trap 'echo got' HUP QUIT USR1 USR2; trap 'exit 4' INT; echo ready; while :; do sleep 0.05; done"
+	for _, line := range []string{"lock q", "elect q me", "register m1 up"} {
+		p := start(line, server)
+		for i, signal := range []syscall.Signal{syscall.SIGHUP, syscall.SIGQUIT, syscall.SIGUSR1, syscall.SIGUSR2} {
+			p.send(signal).says("got", i+1)
+		}
+		p.send(syscall.SIGINT).exits(4)
+	}
+	start("lock q", "sleep 600 & echo $! >child; echo ready; wait").send(syscall.SIGHUP).exits(255)
+	if s.isRunning("child") {
+		t.Error("the child has outlived the lock")
+	}
+}
+
 // The variables serve the guard that the manual asks for, also after a wait.
 func guard(s *store) {
 	holder := s.start("lock /app/g").says("/app/g/", 1)
@@ -179,7 +211,7 @@ func TestRefusedArguments(t *testing.T) {
 		"lock a --once-within=5m --timeout=1s true": "cannot be used with --once-within",
 		"unlock a":             "--holder needs a name",
 		"elect a me true":      "one election name",
-		"elect a -- me true":   "one election name",
+		"elect a -- me true":   "needs a proposal",
 		"register a -- true":   "a key and a value",
 		"register a b --":      "a key and a value",
 		"register a b true":    "a key and a value",
@@ -258,6 +290,15 @@ func TestCertificatesIntegration(t *testing.T) {
 	flags := fmt.Sprintf(" --cacert=%s --cert=%[1]s --key=%s", identity.CertFile, identity.KeyFile)
 	s.start("lock q --ttl=4"+flags, "sleep 5").exits(0)
 	s.start("register m1 up", "true"+forever).exits(1, "certificate")
+
+	// One that has begun goes on, and names the reason. The member now has a certificate that nobody trusts.
+	p := s.start("register m1 up --ttl=2 --command-timeout=2s" + flags)
+	servertest.WaitFor(t, "the key", func() bool { return s.start("get m1"+flags).exits(0).Output() != "" })
+	m := s.cluster.Members[0]
+	m.Kill()
+	m.TLS = must(launch.NewTLS(t.TempDir()))
+	s.check(m.Start())
+	p.says("cannot be registered", 1).says("certificate", 1)
 }
 
 // runThrough starts holders, and checks that a fault stops none of them. They begin at different members.

@@ -1,6 +1,7 @@
 package leases
 
 import (
+	"strconv"
 	"time"
 	"unicode/utf8"
 
@@ -41,6 +42,8 @@ func (o *lockOptions) addFlags(flags *pflag.FlagSet) {
 func (o *lockOptions) addOwnFlags(flags *pflag.FlagSet) {
 	ttl := flags.Lookup("ttl")
 	ttl.Usage, ttl.DefValue = ttl.Usage+" (default: 60 with a command, otherwise 10)", "0"
+	timeout := flags.Lookup("timeout")
+	timeout.Value = orSeconds{timeout.Value}
 	flags.IntVar(&o.limit, "limit", 1, "how many may hold the lock at once")
 	flags.StringVar(&o.holder, "holder", "", "`name` under which others see this caller (default: the host's name)")
 	flags.StringVar(&o.keep, "keep", "",
@@ -48,6 +51,17 @@ func (o *lockOptions) addOwnFlags(flags *pflag.FlagSet) {
 	flags.BoolVar(&o.list, "list", false, "show who holds the lock and who waits")
 	flags.StringVar(&o.once, "once-within", "",
 		"run the command only if no caller has begun it within this `time`; the others exit with 0")
+}
+
+// orSeconds lets a duration be a number of seconds too, as the other times of lock can.
+type orSeconds struct{ pflag.Value }
+
+// Set implements pflag.Value.
+func (v orSeconds) Set(text string) error {
+	if _, err := strconv.ParseUint(text, 10, 64); err == nil {
+		text += "s"
+	}
+	return v.Value.Set(text)
 }
 
 // excludedFlags has, for each flag that chooses what lock does, the flags that have no meaning beside it.

@@ -37,15 +37,16 @@ type place struct {
 	claim
 	lease   *heldLease
 	key     string
-	created int64 // a key with another create_revision has another place
-	seen    *view // the last read of the queue
+	created int64  // a key with another create_revision has another place
+	seen    *view  // the last read of the queue
+	warned  string // the obstacle that the caller has been told of
 }
 
 // holders returns how many of the first keys of a queue hold a slot.
-func (v *view) holders() int {
+func (v *view) holders(name string) int {
 	return slots.Holders(len(v.kvs), func(i int) (int64, slots.Ticket) {
-		ticket, _ := slots.Parse(v.kvs[i].Value)
-		return v.kvs[i].CreateRevision, ticket
+		kv := v.kvs[i]
+		return kv.CreateRevision, slots.TicketIn(name, string(kv.Key), kv.Lease, kv.Value)
 	})
 }
 
@@ -58,7 +59,7 @@ func (p *place) position(v *view) int {
 
 func (p *place) holds(v *view) bool {
 	i := p.position(v)
-	return i >= 0 && i < v.holders() && (i == 0 || !p.alone)
+	return i >= 0 && i < v.holders(p.name) && (i == 0 || !p.alone)
 }
 
 // acquire waits for a slot. The caller must release the lease of the place.
@@ -76,7 +77,7 @@ func (s *session) acquire(ctx context.Context, c claim) (*place, error) {
 	for {
 		lease, err := s.holdLease(ctx, c.ttl)
 		if err != nil {
-			return nil, err
+			return nil, s.explainSignal(err)
 		}
 		p := &place{session: s, claim: c, lease: lease}
 		if err = p.join(ctx); err == nil {
@@ -92,13 +93,21 @@ func (s *session) acquire(ctx context.Context, c claim) (*place, error) {
 		case err == nil:
 			return nil, p.busy()
 		case !errors.Is(err, errPlaceLost) && !errors.Is(err, rpctypes.ErrLeaseNotFound):
-			return nil, err
+			return nil, s.explainSignal(err)
 		case !terminal.IsHoldfast(s.cmd):
 			return nil, concurrency.ErrSessionExpired
 		}
 		s.warn("the place in the queue of %q is lost: its lease has ended, or its key was deleted. "+
 			"Waiting again, at the end.", c.name)
 	}
+}
+
+// explainSignal gives plain words to the error of a wait that a signal has ended.
+func (s *session) explainSignal(err error) error {
+	if errors.Is(err, context.Canceled) && terminal.IsHoldfast(s.cmd) {
+		return errors.New("a signal has ended the wait")
+	}
+	return err
 }
 
 // join puts the caller's key at the end of the queue. If the key exists, it keeps its place: the answer to an earlier
@@ -151,7 +160,8 @@ func (p *place) wait(ctx context.Context, late func() bool) (err error) {
 
 // explainWait says why the caller waits. It returns the function to call when the wait is over.
 func (p *place) explainWait() (done func()) {
-	if obstacle := p.obstacle(); obstacle != "" {
+	if obstacle := p.obstacle(); obstacle != "" && terminal.IsHoldfast(p.cmd) {
+		p.warned = obstacle
 		p.warn("%s", obstacle)
 	}
 	holders := describeHolders(p.name, p.seen)
@@ -169,6 +179,9 @@ func (p *place) busy() error {
 		err.Err = fmt.Errorf("another key is in the way of the lock %q, and --timeout=%s has passed",
 			p.name, *p.maxWait)
 	}
-	err.Hint = joinLines(describeHolders(p.name, p.seen), p.obstacle())
+	err.Hint = describeHolders(p.name, p.seen)
+	if obstacle := p.obstacle(); obstacle != p.warned {
+		err.Hint = joinLines(err.Hint, obstacle)
+	}
 	return err
 }

@@ -29,7 +29,9 @@ exit code 1. So are a wrong password and a missing permission. The command is th
 
 The command starts at once, and an outage never stops it. Its exit code is that of register. At SIGTERM, the key is
 deleted before the command gets the signal. If holdfast itself is killed, Linux kills the command, but the command's
-own children can survive.`,
+own children can survive.
+
+` + signalHelp,
 		Example: `  register /services/pay/m1 10.0.0.1:8080 --ttl=10s -- ./server
   register "/machines/$(hostname)" up`,
 	}

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-	"sync"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -14,7 +13,6 @@ import (
 	"holdfast/internal/cli/cmdline"
 	"holdfast/internal/cli/connect"
 	"holdfast/internal/lib/throttle"
-	"holdfast/internal/lib/wakeup"
 )
 
 // A registration keeps one key in the store.
@@ -26,10 +24,7 @@ type registration struct {
 
 	lease   *heldLease // nil if there is none
 	written bool       // the key has been ours
-	mu      struct {
-		sync.Mutex
-		trouble string // the last report, or empty while the key is ours
-	}
+	trouble string     // the last report, or empty while the key is ours
 }
 
 // errPermanentKey is the refusal to replace somebody's configuration.
@@ -51,7 +46,7 @@ func (r *registration) maintain(ctx context.Context) error {
 		case unanswered(err):
 			r.report(silence)
 		default:
-			r.report(fmt.Sprintf("cannot be registered: %v. Trying on", err))
+			r.report("cannot be registered: " + strings.TrimSuffix(err.Error(), ".") + ". Trying on")
 		}
 		throttle.Sleep(ctx, longestReopen)
 	}
@@ -83,18 +78,14 @@ func (r *registration) step(ctx context.Context) (err error) {
 		}
 	}
 	var v *view
-	claim := func(ctx context.Context) (err error) {
+	// FailFast finds the reason if a member answers but refuses the connection, as when a certificate has expired.
+	err = r.connector.FailFast(ctx, r.client, func(ctx context.Context) (err error) {
 		// The limit only lets maintain report an outage. It tries again.
 		ctx, cancel := context.WithTimeout(ctx, 2*r.timeout)
 		defer cancel()
 		v, err = r.claim(ctx)
 		return err
-	}
-	if r.written {
-		err = claim(ctx)
-	} else {
-		err = r.connector.FailFast(ctx, r.client, claim)
-	}
+	})
 	if err != nil || v == nil {
 		return err
 	}
@@ -105,29 +96,28 @@ func (r *registration) step(ctx context.Context) (err error) {
 	} else {
 		r.report("was written by somebody else. Standing by until it is gone")
 	}
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	outage := r.noticeOutage(ctx)
-	_, err = r.await(ctx, selection{key: r.key}, v, func(v *view) bool {
-		kv := v.find(r.key)
-		return kv == nil || kv.Lease != owner || r.lease.isGone() || outage.Err() != nil
-	})
-	return err
+	return r.awaitChange(ctx, v, owner)
 }
 
-// noticeOutage reports when the lease is no longer certain. The context that it returns ends after that report.
-func (r *registration) noticeOutage(ctx context.Context) context.Context {
-	outage, noticed := context.WithCancel(context.Background())
+// awaitChange returns nil when the key no longer has the lease owner, or our lease is gone. It returns a timeout when
+// the cluster no longer renews that lease.
+func (r *registration) awaitChange(ctx context.Context, v *view, owner int64) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
 	lease := r.lease
 	go func() {
-		defer noticed()
 		if last, err := lease.awaitLapse(ctx); err == nil && !last.gone {
-			r.report(silence)
-			noticed()
-			wakeup.Signal(r.reread)
+			cancel(context.DeadlineExceeded)
 		}
 	}()
-	return outage
+	_, err := r.await(ctx, selection{key: r.key}, v, func(v *view) bool {
+		kv := v.find(r.key)
+		return kv == nil || kv.Lease != owner || lease.isGone()
+	})
+	if err != nil && ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	return err
 }
 
 // claim writes the key if it may. It returns a view that has the key, whoever owns it, or nil to be called again.
@@ -142,8 +132,8 @@ func (r *registration) claim(ctx context.Context) (v *view, err error) {
 	condition := clientv3.Compare(clientv3.CreateRevision(r.key), "=", 0)
 	switch kv := v.find(r.key); {
 	case kv == nil:
-		if r.written {
-			r.reportUnlessTroubled("is gone, and is written again")
+		if r.written && r.trouble == "" { // otherwise this would alternate with the error of each retry
+			r.report("is gone, and is written again")
 		}
 	case r.written || kv.Lease == int64(r.lease.id):
 		return v, nil
@@ -194,24 +184,12 @@ func (r *registration) withdraw() {
 
 // report prints a change of the state once. trouble is empty if the key is ours.
 func (r *registration) report(trouble string) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
 	switch {
-	case trouble == r.mu.trouble:
+	case trouble == r.trouble:
 	case trouble == "":
 		fmt.Fprintf(r.cmd.ErrOrStderr(), "The key %q is registered.\n", r.key)
 	default:
 		r.warn("the key %q %s.", r.key, trouble)
 	}
-	r.mu.trouble = trouble
-}
-
-// reportUnlessTroubled is for a trouble that each retry finds again, and that would alternate with the retry's error.
-func (r *registration) reportUnlessTroubled(trouble string) {
-	r.mu.Lock()
-	untroubled := r.mu.trouble == ""
-	r.mu.Unlock()
-	if untroubled {
-		r.report(trouble)
-	}
+	r.trouble = trouble
 }

@@ -43,6 +43,7 @@ It succeeds also if the holder has no slot, so a machine can run it at each boot
 		name, s := args[0], newSession(cmd, c)
 		freed, err := connect.Fetch(c, func(ctx context.Context, client *clientv3.Client) (bool, error) {
 			s.client = client
+			s.warnOfSlash(ctx, name)
 			return s.hurried().unlock(ctx, name, holder)
 		})
 		if err != nil {
@@ -70,8 +71,13 @@ func (s *session) unlock(ctx context.Context, name, holder string) (bool, error)
 		s.warnOfProcess(ctx, name, holder)
 		return false, nil
 	}
-	if _, ok := slots.Parse(own.Value); !ok {
+	ticket, ok := slots.Parse(own.Value)
+	if !ok {
 		return false, notASlot(key.key)
+	}
+	if ticket.Keep == "" && ticket.Once == "" { // without its key, the process would only queue again
+		s.warn("%s only waits, and takes a slot at its turn unless that process is stopped.", describe(own))
+		return false, nil
 	}
 	// Each "lock --keep" writes the key, so a deletion that arrives late cannot free a slot that was taken again.
 	r, err := s.commit(ctx, unchanged(own), []clientv3.Op{clientv3.OpDelete(key.key)}, []clientv3.Op{key.get()})
