@@ -3,6 +3,7 @@ package e2e
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"maps"
@@ -10,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -404,4 +406,28 @@ func TestFollowerCommandIntegration(t *testing.T) {
 		line, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid)) // empty once it has ended
 		return len(line) == 0
 	})
+}
+
+// TestFollowerNamesRefusedCertificateIntegration: a certificate that stops working does not pass for an outage.
+func TestFollowerNamesRefusedCertificateIntegration(t *testing.T) {
+	t.Parallel()
+	s := servertest.StartTLS(t, &tls.Config{InsecureSkipVerify: true}, "--auto-tls")
+	dir, certificates := t.TempDir(), filepath.Join(s.DataDir(), "fixtures", "client")
+	trusted, err := os.ReadFile(filepath.Join(certificates, "cert.pem"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	follower := servertest.StartProgram(t, exec.Command(servertest.Binary(t), "export", "/a/", filepath.Join(dir, "etc"),
+		"--follow", "--endpoints", s.Endpoint(), "--cacert", servertest.WriteFile(t, dir, "ca.pem", trusted)))
+	servertest.WaitFor(t, "the first read", func() bool { return strings.Contains(follower.Output(), "has no keys") })
+	s.Kill()
+	if err := os.RemoveAll(certificates); err != nil {
+		t.Fatal(err)
+	}
+	s.Restart()
+	named := regexp.MustCompile(`Warning: the files stay as they are: .*certificate`)
+	servertest.WaitFor(t, "the cause", func() bool { return named.MatchString(follower.Output()) })
+	if !follower.Running() {
+		t.Error("the follower has given up")
+	}
 }

@@ -88,6 +88,7 @@ func TestLoadFolder(t *testing.T) {
 	typed(t, next+" --dry-run").is(t, 75)
 	typed(t, "load config /pay/ --delete --dry-run --if-plan=none").is(t, 0)
 
+	typed(t, strings.Replace(undo, "/pay/", "/payroll/", 1)).is(t, 1, "nothing to undo")
 	typed(t, "put /pay/flag hotfix").is(t, 0)
 	typed(t, undo).is(t, 75, "overwrites later changes of 1 key")
 	typed(t, undo[:strings.Index(undo, " --if-plan")]).is(t, 75, "since that load")
@@ -141,6 +142,12 @@ func TestLoadFolder(t *testing.T) {
 
 	next = typed(t, "load --dry-run -- out/current -dash/").is(t, 0).lastLine()
 	typed(t, typed(t, next).is(t, 0, "Created 5 keys").lastLine()).is(t, 0, "deleted 5")
+
+	servertest.WriteFiles(t, "large", map[string]string{"a": strings.Repeat("\xff", 1600<<10)})
+	typed(t, "put /large/b/.gitignore x").is(t, 0)
+	next = typed(t, "load large /large/ --delete --dry-run").
+		is(t, 0, "too large", "0 bytes before, 1638400 after", "create 1 key, change 0 and delete 0").lastLine()
+	typed(t, next).is(t, 1, "Make that value smaller")
 }
 
 // TestExportFolder: a version is whole or refused, and the command runs until it has succeeded for it.
@@ -213,8 +220,10 @@ func TestLoadNeedsOnlyItsOwnKeys(t *testing.T) {
 	load("ODA=").is(t, 0, "Created 200 keys")
 	var preview struct{ Plan string }
 	succeeds(t, json.Unmarshal([]byte(load("ODE=", "--dry-run=true", "-w=json").is(t, 0).stdout), &preview))
-	load("ODE=", "--if-plan="+preview.Plan).is(t, 0, "changed 200")
+	undo := load("ODE=", "--if-plan="+preview.Plan).is(t, 0, "changed 200", "such as root").lastLine()
 	m.root("get service/web/99").is(t, 0, "81")
+	typed(t, strings.Replace(undo, "--user=web", "--user=root:secret", 1)).is(t, 0, "changed 200")
+	m.root("get service/web/99").is(t, 0, "80")
 }
 
 // TestLargeInput: put stops reading at the limit of a request, and a large value does not end a watch with a command.

@@ -21,6 +21,9 @@ import (
 	"holdfast/internal/cli/keyfile"
 )
 
+// skippedNames is the beginning of the names that belong to git.
+const skippedNames = ".git"
+
 // Tree is the content of a folder, as keys.
 type Tree struct {
 	Values  map[string]string
@@ -43,7 +46,7 @@ func ReadTree(dir, prefix string) (*Tree, error) {
 	t := &Tree{Values: map[string]string{}, prefix: prefix, folders: map[string]bool{}}
 	err = walk(root, ".", func(name string, entry fs.DirEntry) error {
 		switch {
-		case strings.HasPrefix(entry.Name(), ".git"):
+		case strings.HasPrefix(entry.Name(), skippedNames):
 			return fs.SkipDir
 		case !utf8.ValidString(name):
 			return fmt.Errorf("the name %q is not UTF-8", name)
@@ -75,6 +78,11 @@ func (t *Tree) add(root *os.Root, name string) error {
 		t.folders[t.prefix+folder] = true
 	}
 	return nil
+}
+
+// Skips reports whether ReadTree would skip the file of a key with the prefix.
+func (t *Tree) Skips(key string) bool {
+	return strings.Contains("/"+key[len(t.prefix):], "/"+skippedNames)
 }
 
 // CheckBeside refuses another key of the prefix that no folder could hold together with t.

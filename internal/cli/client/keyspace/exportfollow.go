@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"strings"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -86,9 +87,7 @@ func (f *follower) connectAndUpdate(ctx context.Context) (revision int64, err er
 			return 0, err
 		}
 	}
-	if f.hasRead {
-		return f.update(ctx, f.client)
-	}
+	// Without FailFast, a certificate that has expired would look like an outage.
 	err = f.connector.FailFast(ctx, f.client, func(ctx context.Context) (err error) {
 		revision, err = f.update(ctx, f.client)
 		return err
@@ -127,13 +126,13 @@ func (f *follower) report(ctx context.Context, err error) {
 		fmt.Fprintln(f.cmd.ErrOrStderr(), "The files follow the prefix again.")
 	case isPassing(err):
 		cmdline.Warn(f.cmd, "%s: %v.", problem, connect.PlainError(ctx, err))
-		if !f.hasRead { // a wrong address looks like an outage
-			if hint := f.connector.Hint(err, f.connector.Spec.Endpoints, f.connector.Timeout); hint != "" {
-				fmt.Fprintln(f.cmd.ErrOrStderr(), hint)
-			}
-		}
 	default:
-		cmdline.Warn(f.cmd, "%s.", problem)
+		cmdline.Warn(f.cmd, "%s.", strings.TrimSuffix(problem, "."))
+	}
+	if err != nil && problem != f.problem {
+		if hint := f.connector.Hint(err, f.connector.Spec.Endpoints, f.connector.Timeout); hint != "" {
+			fmt.Fprintln(f.cmd.ErrOrStderr(), hint)
+		}
 	}
 	f.problem = problem
 }

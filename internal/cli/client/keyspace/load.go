@@ -47,8 +47,8 @@ func LoadCommand(f *connect.Program) *cobra.Command {
 command that undoes it, which works until a compaction. It never overwrites a change that comes after it has read a key.
 
 Each file of a folder is one key: the prefix, which ends in /, and the file's path. Its value is the file, byte for
-byte. Names that begin with .git are skipped, and symbolic links are refused. Up to 4,096 changes and 1 MiB are one
-transaction. A larger load takes steps, and stops at the first that fails.
+byte. Names that begin with .git are skipped, also by --delete, and symbolic links are refused. Up to 4,096 changes and
+1 MiB are one transaction. A larger load takes steps, and stops at the first that fails.
 
 A single file is one that "export" has printed, or the output of "etcdctl get -w json" or "consul kv export"; - is the
 standard input. It may be compressed with gzip or zstd. Of the last two, load leaves out the keys with a lease, and
@@ -56,7 +56,8 @@ refuses --delete, because they do not name their prefix. A file is written like 
 Otherwise it is written 128 keys at a time; if somebody changes some meanwhile, the rest is written and the command fails.
 
 --dry-run shows the changes and names their plan. With --if-plan, the command makes exactly those changes. If they would
-be others, it shows them, changes nothing and exits with 75. The plan without changes is named none.`,
+be others, it shows them, changes nothing and exits with 75. If nothing is left to change, it exits with 0, so that it
+can be repeated; a dry run does not. The plan without changes is named none.`,
 		Example: `  load config/ /config/pay/ --delete --dry-run
   load config/ /config/pay/ --delete --if-plan=9c41e07b52d3a8f6
   load config/ /config/pay/ --delete --dry-run --if-plan=none

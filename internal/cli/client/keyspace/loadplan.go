@@ -172,6 +172,7 @@ func (w *wantedKeys) planListed(p *loadPlan, kv *mvccpb.KeyValue) error {
 func (w *wantedKeys) planOther(p *loadPlan, kv *mvccpb.KeyValue) error {
 	switch {
 	case kv.Lease != 0:
+	case w.tree != nil && w.tree.Skips(string(kv.Key)): // its file may be there
 	case w.prune:
 		p.addDeletion(kv)
 	case w.tree != nil:

@@ -5,11 +5,16 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"unicode/utf8"
 
+	"holdfast/internal/cli/cmdline"
 	"holdfast/internal/cli/output"
 	"holdfast/internal/cli/terminal"
 	"holdfast/internal/lib/shell"
 )
+
+// defaultMaxRequestBytes is the default of a member's --max-request-bytes. A client cannot learn the setting.
+const defaultMaxRequestBytes = 3 << 19
 
 // preview shows each change with the lines of the value that differ, and the command that makes exactly these changes.
 func (l *loading) preview(p *loadPlan) error {
@@ -17,12 +22,19 @@ func (l *loading) preview(p *loadPlan) error {
 	changes := []output.Object{}
 	for i := range p.changes {
 		c := &p.changes[i]
+		if c.size() > defaultMaxRequestBytes {
+			cmdline.Warn(l.cmd, "the key %q is too large for members with the default --max-request-bytes of 1.5 MiB.", c.key)
+		}
 		if output.WantsJSON(l.cmd) {
 			changes = append(changes, output.Object{"change": c.verb(), "key": []byte(c.key)})
 			continue
 		}
 		s.Printf("%s %s\n", c.verb(), shell.Text(c.key))
-		c.printLines(s)
+		if !l.isPlain() && (isLongBinary(c.replaced) || isLongBinary(c.to.GetValue())) {
+			s.Printf("  binary data: %d bytes before, %d after\n", c.before.size, c.after.size)
+		} else {
+			c.printLines(s)
+		}
 		if l.form == fromFolder && c.onlyLastNewline() {
 			s.Printf("  Only the newline at the end differs: a file is stored byte for byte.\n")
 		}
@@ -45,7 +57,7 @@ func (l *loading) preview(p *loadPlan) error {
 		advice = fmt.Sprintf("This overwrites later changes of %s.\n", shell.Count(p.rewritten, "key")) + advice
 	}
 	return l.report(result, advice, "A load would create %s, change %d and delete %d.%s\n",
-		terminal.Count(l.cmd, p.created, "key"), p.changed, p.deleted, l.describeKept(p))
+		l.countKeys(p.created), p.changed, p.deleted, l.describeKept(p))
 }
 
 // report prints a result, and advice after it. Scripts compare the standard output of a plain load of a file, so its
@@ -61,6 +73,17 @@ func (l *loading) report(result output.Object, advice, format string, args ...an
 	_, err := fmt.Fprint(out, advice)
 	return err
 }
+
+// countKeys returns a number of keys in words. A pipe gets the released "1 keys" from a plain load of a file.
+func (l *loading) countKeys(n int) string {
+	if l.isPlain() {
+		return terminal.Count(l.cmd, n, "key")
+	}
+	return shell.Count(n, "key")
+}
+
+// isLongBinary reports whether a value is of no use to a reviewer.
+func isLongBinary(value []byte) bool { return len(value) > 200 && !utf8.Valid(value) }
 
 func (p *loadPlan) counts() output.Object {
 	return output.Object{"created": p.created, "changed": p.changed, "deleted": p.deleted, "kept": p.kept}

@@ -13,7 +13,6 @@ import (
 
 	"holdfast/internal/cli/cmdline"
 	"holdfast/internal/cli/connect"
-	"holdfast/internal/cli/terminal"
 	"holdfast/internal/lib/shell"
 )
 
@@ -122,10 +121,18 @@ func (l *loading) line(words []string) string {
 func (l *loading) printResult(p *loadPlan, undo string) error {
 	result, advice := p.counts(), ""
 	if undo != "" {
-		result["undo"], advice = undo, "To take it back:\n"+undo+"\n"
+		result["undo"], advice = undo, "To take it back"+p.whoCanUndo()+":\n"+undo+"\n"
 	}
 	return l.report(result, advice, "Created %s, changed %d and deleted %d.%s\n",
-		terminal.Count(l.cmd, p.created, "key"), p.changed, p.deleted, l.describeKept(p))
+		l.countKeys(p.created), p.changed, p.deleted, l.describeKept(p))
+}
+
+// whoCanUndo returns a part of a sentence if the user of the load lacks the rights for its undo.
+func (p *loadPlan) whoCanUndo() string {
+	if !p.onlyOwnKeys {
+		return ""
+	}
+	return ", as a user who may read the whole prefix, such as root"
 }
 
 // failure returns the error of a load that was not written whole. It says how many changes were made. err is nil if
@@ -141,13 +148,17 @@ func (l *loading) failure(ctx context.Context, p *loadPlan, w *keyWriter, stoppe
 		err = fmt.Errorf("somebody else changed %s meanwhile, which the load did not overwrite",
 			shell.Count(w.conflicts, "key"))
 	}
-	hint += ". With --dry-run the command shows the rest, and it can be run again.\n"
+	if errors.Is(err, rpctypes.ErrRequestTooLarge) || strings.Contains(err.Error(), "larger than max") { // gRPC's text
+		hint += ". Make that value smaller, or raise --max-request-bytes at the members.\n"
+	} else {
+		hint += ". With --dry-run the command shows the rest, and it can be run again.\n"
+	}
 	if errors.Is(err, rpctypes.ErrTooManyOps) {
 		hint += fmt.Sprintf("One transaction for all changes needs the members' default, --max-txn-ops=%d. "+
 			"A file without --if-plan loads with any limit.\n", defaultMaxTxnOps)
 	}
 	if undo != "" {
-		hint += fmt.Sprintf("To take back %s:\n%s\n", shell.Count(w.written, "change"), undo)
+		hint += fmt.Sprintf("To take back %s%s:\n%s\n", shell.Count(w.written, "change"), p.whoCanUndo(), undo)
 	}
 	hint += l.connector.Hint(err, l.connector.Spec.Endpoints, l.connector.Timeout)
 	return &cmdline.Error{Code: cmdline.ExitFailed, Err: connect.PlainError(ctx, err), Hint: strings.TrimSpace(hint)}

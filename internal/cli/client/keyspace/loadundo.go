@@ -5,12 +5,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
+	"unicode"
+	"unicode/utf8"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"holdfast/internal/cli/cmdline"
-	"holdfast/internal/cli/keyfile"
 )
 
 // undoneLoad is the load that --undo takes back. Only ordinary reads at earlier revisions find its changes, so it also
@@ -31,6 +33,11 @@ func (u *undoneLoad) plan(ctx context.Context, r keyReader) (*loadPlan, error) {
 	keys, past, err := u.readChanges(ctx, r)
 	if err != nil {
 		return nil, u.explain(err)
+	}
+	if len(keys) == 0 { // an empty plan would pass for an undo that has been made
+		return nil, &cmdline.Error{Code: cmdline.ExitFailed,
+			Err:  fmt.Errorf("there is nothing to undo: those revisions have changed no key with the prefix %q", u.prefix),
+			Hint: "Nothing was changed. Check the prefix, the revisions and the cluster."}
 	}
 	p := &loadPlan{prefix: u.prefix}
 	next := 0
@@ -124,19 +131,24 @@ func (u *undoneLoad) explain(err error) error {
 }
 
 // undoWords returns the arguments of the command that takes back the changes that were written in the revisions. It
-// returns nil if that command could not read or name the prefix.
+// returns nil if there are none.
 //
 // The name of the plan comes from the changes, and not from another read: that could see a later write, and approve
 // that the undo overwrites it.
 func (p *loadPlan) undoWords(written []change, revisions revisionSet) []string {
-	if len(written) == 0 || p.onlyOwnKeys || !keyfile.IsText(p.prefix) {
+	if len(written) == 0 {
 		return nil
 	}
-	reverse := loadPlan{prefix: p.prefix, changes: make([]change, 0, len(written))}
+	// The prefix of a dump can be any bytes. A shorter one finds the same changes, and can be typed.
+	prefix := p.prefix
+	if end := strings.IndexFunc(prefix, func(r rune) bool { return r == utf8.RuneError || unicode.IsControl(r) }); end >= 0 {
+		prefix = prefix[:end]
+	}
+	reverse := loadPlan{prefix: prefix, changes: make([]change, 0, len(written))}
 	for _, c := range written {
 		if c.after.exists || !c.before.leased { // as in planUndo
 			reverse.changes = append(reverse.changes, change{keyWrite: keyWrite{key: c.key}, before: c.after, after: c.before})
 		}
 	}
-	return loadWords(revisions.flags("--undo"), []string{p.prefix}, "--if-plan="+reverse.name())
+	return loadWords(revisions.flags("--undo"), []string{prefix}, "--if-plan="+reverse.name())
 }
