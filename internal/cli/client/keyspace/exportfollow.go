@@ -65,7 +65,7 @@ func (f *follower) run(ctx context.Context) error {
 		}
 		if !f.watch.covers(revision) {
 			f.watch.stop()
-			f.watch = watchPrefix(ctx, f.client, f.prefix, revision)
+			f.watch = watchPrefix(ctx, keyReader{f.client, f.connector.Timeout}, f.prefix, revision)
 		}
 		f.watch.await(ctx, wait)
 	}

@@ -25,13 +25,18 @@ type prefixWatch struct {
 	revision int64 // of the last read
 }
 
-// watchPrefix watches the changes after a revision.
-func watchPrefix(ctx context.Context, client *clientv3.Client, prefix string, revision int64) *prefixWatch {
+// watchPrefix watches the changes after a revision. The watch ends if it has not begun within the time of a request.
+func watchPrefix(ctx context.Context, r keyReader, prefix string, revision int64) *prefixWatch {
+	client := r.client
 	ctx, cancel := context.WithCancel(ctx)
 	w := &prefixWatch{changes: make(chan struct{}, 1), ended: ctx.Done(), cancel: cancel, revision: revision}
-	go func() { // Watch itself waits for a member
+	go func() {
 		defer cancel()
-		for range client.Watch(clientv3.WithRequireLeader(ctx), prefix, clientv3.WithPrefix(), clientv3.WithRev(revision+1)) {
+		// Watch returns when a member has confirmed it. It tries for ever, also if an etcd keeps refusing the token.
+		tooLate := time.AfterFunc(r.timeout, cancel)
+		responses := client.Watch(clientv3.WithRequireLeader(ctx), prefix, clientv3.WithPrefix(), clientv3.WithRev(revision+1))
+		tooLate.Stop()
+		for range responses {
 			select {
 			case w.changes <- struct{}{}:
 			default:

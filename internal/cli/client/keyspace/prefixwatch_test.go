@@ -1,9 +1,13 @@
 package keyspace
 
 import (
+	"context"
 	"testing"
 	"time"
 
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"holdfast/internal/testkit/servertest"
 	"holdfast/internal/testkit/virtualtime"
 )
 
@@ -22,4 +26,21 @@ func TestChangesSettle(t *testing.T) {
 			}
 		})
 	}
+}
+
+// stuckWatcher never gets a watch confirmed.
+type stuckWatcher struct{ clientv3.Watcher }
+
+func (s stuckWatcher) Watch(ctx context.Context, key string, options ...clientv3.OpOption) clientv3.WatchChan {
+	<-ctx.Done()
+	return s.Watcher.Watch(ctx, key, options...)
+}
+
+// TestWatchThatNeverBeginsEnds: the follower then reads again, and does not rely on that watch for a minute.
+func TestWatchThatNeverBeginsEnds(t *testing.T) {
+	client := servertest.Client(t, servertest.Start(t).Endpoint())
+	revision := servertest.Revision(t, client)
+	client.Watcher = stuckWatcher{client.Watcher}
+	w := watchPrefix(t.Context(), keyReader{client, time.Millisecond}, "/a/", revision)
+	servertest.WaitFor(t, "the end of the watch", func() bool { return !w.covers(revision) })
 }
