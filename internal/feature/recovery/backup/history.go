@@ -177,7 +177,7 @@ type ChoiceError struct {
 }
 
 func (e *ChoiceError) Error() string {
-	lines := []string{e.reason + ". Choose one for \"holdfast restore\", or move the other files away:"}
+	lines := []string{e.reason + ". Choose one for \"holdfast restore\":"}
 	for _, h := range e.histories {
 		lines = append(lines, "  "+h.describe())
 	}
