@@ -6,6 +6,7 @@ import (
 	"context"
 	"encoding/base64"
 	"encoding/json"
+	"fmt"
 	"io"
 	"net/http"
 	"net/url"
@@ -280,6 +281,8 @@ func TestOrigins(t *testing.T) {
 		}
 		if code, answer := post(t, at0+"/v3/kv/put", put, headers...); code != want {
 			t.Errorf("from %q: %d %v, want %d", origin, code, answer, want)
+		} else if strings.Contains(fmt.Sprint(answer), "--cors=null") { // any site can send that origin
+			t.Errorf("the advice admits all pages: %v", answer)
 		}
 	}
 	r, _ := http.NewRequestWithContext(within(t), http.MethodOptions, at0+"/v3/kv/put", nil)

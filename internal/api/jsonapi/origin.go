@@ -55,6 +55,9 @@ func (o *Origins) Wrap(h http.Handler) http.Handler {
 			w.WriteHeader(http.StatusOK)
 		case origin == "" || allowed || isProgramsWebSocket(r, origin):
 			h.ServeHTTP(w, r)
+		case origin == "null" && (!o.IsOwnHost(r) || !isReadOnly(r)): // allowing it would allow all pages
+			writeErrorBody(w, http.StatusForbidden, codes.PermissionDenied, "a page without an origin, such as a file "+
+				"or a sandboxed frame, may not call this member, because any site can make such a page")
 		case !o.IsOwnHost(r):
 			writeErrorBody(w, http.StatusForbidden, codes.PermissionDenied,
 				"a page from "+origin+" may not call this member by the host "+strconv.Quote(r.Host)+", which is not one of the member's own hosts: "+

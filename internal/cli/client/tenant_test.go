@@ -293,6 +293,8 @@ func TestRemedyAddTenantAgain(t *testing.T) {
 	m.follow(said.stderr, "tenant remove").is(t, 0, "1 lease and 1 key")
 	m.follow(said.stderr, "role delete").is(t, 0)
 	m.root(correction).is(t, 0, "Wrote")
+	m.follow(said.stderr, "role add").is(t, 0)
+	m.root("tenant add other --prefix=/pg/").is(t, 1, `removed tenant "former-pg"`)
 	with("logins/pg.json", "put /service/pg/k v").is(t, 0)
 	m.root("get /pg/config").is(t, 0, "stays")
 	m.root("tenant list -w json").is(t, 0, `"writesBeyondPrefix":false`)

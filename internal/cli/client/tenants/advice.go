@@ -14,12 +14,17 @@ import (
 
 // This file has what "tenant add" says about who can log in afterwards.
 
-// needsRemoval adds the advice to an error that only the removal of the tenant can end.
+// needsRemoval adds the advice to an error that only the removal of the tenant can end. prefix is its present one.
 func (a *adder) needsRemoval(name, prefix string, err error) error {
 	remove := shell.ToCluster(a.to.Flags, "tenant", "remove", name)
 	role := tombstone.Tombstone{Name: name, Prefix: []byte(prefix)}.Role()
 	free := shell.ToCluster(a.to.Flags, "role", "delete", role)
 	hint := remedy.AddTenantAgain.Text(remedy.Shape{}, "{remove}", remove, "{free}", free)
+	if a.prefix != "" && a.prefix != prefix { // the advice frees the old prefix too, although its keys stay
+		old := tombstone.Tombstone{Name: "former-" + name, Prefix: []byte(prefix)}.Role()
+		hint += fmt.Sprintf(` Then run "%s", so that no later tenant gets the old prefix.`,
+			shell.ToCluster(a.to.Flags, "role", "add", old))
+	}
 	return &cmdline.Error{Code: cmdline.ExitFailed, Err: err, Hint: hint}
 }
 

@@ -37,7 +37,7 @@ var (
 		needs: []need{{clause: "its clients may stop"}},
 		goal:  "remove the tenant and add it again",
 		cost: "Its user loses its password, its other roles and its leases, and the keys of those leases are deleted. " +
-			"Its limits are forgotten. Its other keys stay where they are, for any later tenant with that prefix.",
+			"Its limits are forgotten. Its other keys stay where they are.",
 		steps: `Run "{remove}" and "{free}", delete its files in the directory of --out, and repeat this command.`,
 	}
 	ReuseTenant = &Remedy{
