@@ -257,6 +257,7 @@ func TestValuesAreChecked(t *testing.T) {
 		`settings: {HOLDFAST_NAME: a}`:                                  "settings.HOLDFAST_NAME is not a setting",
 		`settings: {max-txn-op: "5"}`:                                   "settings.max-txn-op is not a setting",
 		`settings: {"": "5"}`:                                           "is not a setting",
+		`settings: {client-cert-auth: "false"}`:                         "Use the value tls.clientCertificates",
 		`settings: {data-dir: /tmp}`:                                    "settings.data-dir cannot be set",
 		`settings: {force-new-cluster: "true"}`:                         "Use the value survivor",
 		`archive: {url: "s3://a", claim: b}`:                            "one archive",

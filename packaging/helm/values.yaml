@@ -34,7 +34,7 @@ tls:
   # Empty means true for a new release, and no change for an installed one. A new release with tls.secret must give it.
   clientCertificates:
   # Names of clients. Each gets a certificate in the Secret RELEASE-client-NAME. Empty means [app] if clients need a
-  # certificate that the chart makes, and [] means none.
+  # certificate that the chart makes, and [] means none. --reuse-values keeps the [] of a chart of 0.8.0 or older.
   clients:
 # With existing, members never found a new cluster, not even when all their volumes are empty. Without
 # TLS, a pod with an empty volume also needs it to join.

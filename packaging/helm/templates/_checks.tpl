@@ -31,6 +31,10 @@
 {{- if and $v.tls.clients (or $v.tls.secret (not $v.tls.enabled)) }}
 {{- fail "tls.clients needs the certificates that the chart makes. With tls.secret, your own authority issues the certificates of clients." }}
 {{- end }}
+{{- $unchecked := regexFind "^(?i:false|f|0)$" (get $v.settings "client-cert-auth" | toString) }}
+{{- if and .ClientCertificates $unchecked (not (contains (printf "--client-cert-auth=%s" $unchecked | toJson) $running)) }}
+{{- fail "settings.client-cert-auth does not admit clients without a certificate. Use the value tls.clientCertificates=false instead." }}
+{{- end }}
 {{- if and $v.encryption.plugin (not $v.encryption.socket) }}
 {{- fail "encryption.plugin needs encryption.socket, the path at which the plugin listens." }}
 {{- end }}

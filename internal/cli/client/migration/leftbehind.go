@@ -33,9 +33,6 @@ not see clients that only read.`,
 			if found != "" {
 				problems = append(problems, found)
 			}
-			if len(problems) == 0 {
-				fmt.Fprintln(w, "Nothing stops a cut-over.")
-			}
 			if len(r.Watchers) == 0 && len(problems) == 0 {
 				unknown = []string{"The watchers at the source were not counted: the leader runs an earlier release."}
 			}
@@ -44,6 +41,12 @@ not see clients that only read.`,
 			}
 			if len(problems) > 0 {
 				return r, errors.New(strings.Join(problems, "\n"))
+			}
+			if len(unknown) > 0 {
+				fmt.Fprintln(w, "Nothing stops a cut-over, but clients may still use the source. Look for their "+
+					"connections on its machines.")
+			} else {
+				fmt.Fprintln(w, "Nothing stops a cut-over.")
 			}
 			return r, nil
 		})

@@ -40,7 +40,8 @@ func TestClientsLeftBehindIntegration(t *testing.T) {
 	etcds[2].Kill()
 	servertest.WaitFor(t, "the check passes, and names the member that it cannot count", func() bool {
 		r := follow("check")
-		return r.Code == 0 && strings.Contains(r.Stdout, "member m2 cannot be counted: read http://")
+		return r.Code == 0 && strings.Contains(r.Stdout, "member m2 cannot be counted: read http://") &&
+			strings.Contains(r.Stdout, "clients may still use the source")
 	})
 	defer watch(etcds[1].Endpoint())()
 	if r := follow("cutover --max-hold=1m"); r.Code != 0 || !strings.Contains(r.Stderr, "1 watcher at m1") {
