@@ -71,7 +71,7 @@ A setting takes its value from the first of these places that has one:
 
 Unknown flags are refused. Unknown environment variables that begin with ` + "`HOLDFAST_` or `ETCD_`" + `
 cause a warning, unless Kubernetes made them for a service of that name. An empty variable counts as
-absent. If an unknown ` + "`HOLDFAST_`" + ` variable resembles the name of the secret or a key, and that
+absent. If an unknown variable resembles the name of the secret or a key, and that
 setting is missing, the member does not bootstrap a new cluster.
 
 A line break at the end of a value is ignored with a warning, because files that were saved on

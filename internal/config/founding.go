@@ -22,11 +22,20 @@ var protections = map[string][]string{
 
 // protectionNear returns the protection that an unknown variable probably means, or "".
 func protectionNear(variable string) string {
+	asName := func(bare string) string { return strings.ReplaceAll(strings.ToLower(bare), "_", "-") }
+	if bare, ok := strings.CutPrefix(variable, etcdPrefix); ok {
+		// Other programs use this prefix too, so only the name itself counts, with or without _FILE after it.
+		for setting := range protections {
+			if name := asName(bare); name == setting || name == setting+"-file" {
+				return setting
+			}
+		}
+	}
 	bare, ours := strings.CutPrefix(variable, holdfastPrefix)
 	if !ours {
-		return "" // other programs have variables such as ETCD_ENCRYPTION_KEY
+		return ""
 	}
-	name := strings.ReplaceAll(strings.ToLower(bare), "_", "-")
+	name := asName(bare)
 	if near := nearest(name); protections[near] != nil {
 		return near
 	}

@@ -32,7 +32,10 @@ func TestCheckFounding(t *testing.T) {
 		{"", "HOLDFAST_secret_file=s", "", "without --secret-file"},
 		{"", "HOLDFAST_CLUSTER_SECRET_PATH=s", "", "without --secret-file"},
 		{"--secret-file=s", "HOLDFAST_SECRET=s", "", ""},
-		{"", "HOLDFAST_SECRET= HOLDFASTCTL_SECRET_FILE=s ETCD_ENCRYPTION_KEY=k", "", ""},
+		{"", "HOLDFAST_SECRET= HOLDFASTCTL_SECRET_FILE=s ETCD_SECRET=s ETCD_SECRET_NAME=n", "", ""},
+		{"", "ETCD_SECRET_FILE=s", "name: a", "rename it to HOLDFAST_SECRET_FILE,"},
+		{"", "ETCD_ENCRYPTION_KEY=k", "", "rename it to HOLDFAST_ENCRYPTION_KEY,"},
+		{"", "ETCD_ENCRYPTION_KEY_FILE=k", "", "rename it to HOLDFAST_ENCRYPTION_KEY,"},
 		{"", "HOLDFAST_S3_SECRET_KEY=s HOLDFAST_RELEASED=b HOLDFAST_CERT_FILES=c HOLDFAST_ENCRYPT_DATA_DIR=true", "", ""},
 		{"", "HOLDFAST_SECRET_PORT=tcp://10.0.0.1:80", "", ""},
 
