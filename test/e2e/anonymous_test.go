@@ -85,6 +85,8 @@ func TestPasswordClusterStaysClosedIntegration(t *testing.T) {
 	}
 	c.must("put", "k", "v")
 	closed("when new")
+	mustPrint(t, servertest.Run(t, "", "status", "--endpoints=https://"+at, "--cacert="+files.Cacert,
+		"--command-timeout=30s", "--dial-timeout=30s"), 3, "UNKNOWN: https://"+at+" refuses clients", namesTheSetting)
 	c.must("backup", c.path("backups"))
 
 	c.must("user", "add", "root:pear")
@@ -233,7 +235,7 @@ func TestOpenClusterStaysOpenIntegration(t *testing.T) {
 		}
 	}
 	roll(current, true)
-	mustPrint(t, c.run("status"), 2, "DEGRADED", "next replacement or restore")
+	mustPrint(t, c.run("status"), 2, "DEGRADED", "next replacement or restore", namesTheSetting)
 	if released != "" {
 		roll(earlier, false)
 	}

@@ -25,6 +25,9 @@ func (f *facts) checkConnection(r *findingList, p *probe) {
 	} else if p.loginErr != nil {
 		r.add("login-failed", m, "endpoint", p, "cause", p.loginErr)
 	}
+	if p.anonymous {
+		r.add("anonymous-refused", m, "endpoint", p)
+	}
 	for _, what := range p.denied {
 		r.add("not-allowed", m, "endpoint", p, "what", what)
 	}

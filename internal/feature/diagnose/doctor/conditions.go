@@ -256,6 +256,12 @@ var connectionConditions = []condition{
 		"The peer certificate of {endpoint} lacks the key usage serverAuth or clientAuth, so other members refuse " +
 			"its new connections.",
 		"Before any restart, issue it again with serverAuth and clientAuth.", nil},
+	{"anonymous-refused", Error,
+		"{endpoint} refuses clients without a certificate, because the member has a secret and authentication is " +
+			"disabled.",
+		"Connect with --secret-file at an https:// URL. If the member has none, connect on its own machine over " +
+			"loopback. Passwords work once authentication is enabled. To let anybody do everything instead, " +
+			"the members need HOLDFAST_ALLOW_ANONYMOUS=true.", nil},
 	{"login-failed", Error, "{endpoint} does not accept the user and password: {cause}.",
 		"Check --user and --password.", nil},
 	{"not-allowed", Warning, "{endpoint} does not let this user see {what}, so that check was skipped.",
@@ -398,7 +404,8 @@ var secretConditions = []condition{
 	{"open-despite-secret", Error,
 		"The member at {endpoint} has a secret, but lets anybody do everything, because its data directory is from " +
 			"an earlier release. The next replacement or restore closes it to clients without a certificate.",
-		onlyTheManual,
+		"To keep it open to anybody, the members need HOLDFAST_ALLOW_ANONYMOUS=true. Otherwise give the clients " +
+			"certificates or passwords.",
 		hidesAtMember("no-authentication")},
 	{"secret-readable", Warning,
 		"Every user on the machine of {endpoint} may read the secret file, and so act as a member or as root.",

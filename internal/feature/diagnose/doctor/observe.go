@@ -52,6 +52,7 @@ type probe struct {
 	requestsCertificate bool // in the handshake
 	loginErr            error
 	denied              []string // information that this user may not read
+	anonymous           bool     // the member refuses this client whoever its user is, because it has no certificate
 	failed              []failedCheck
 	metricsErr          error
 	clockOffset         time.Duration // by how much its clock is ahead of the local one, in whole seconds
@@ -306,9 +307,13 @@ func request[T any](ctx context.Context, o *Options, p *probe, what string, ask 
 	ctx, cancel := context.WithTimeout(ctx, o.Timeout)
 	defer cancel()
 	answer, err := ask(ctx)
-	if err != nil && unauthorised(err) {
+	switch {
+	case err == nil:
+	case unauthorised(err) && strings.Contains(err.Error(), "--allow-anonymous"): // access.ErrAnonymous
+		p.anonymous = true
+	case unauthorised(err):
 		p.denied = append(p.denied, what)
-	} else if err != nil {
+	default:
 		p.failed = append(p.failed, failedCheck{what, err})
 	}
 	return answer, err

@@ -67,3 +67,21 @@ func TestOpenDespiteSecret(t *testing.T) {
 	absent(t, with("allowed"), "open-despite-secret")
 	absent(t, with("refused"), "open-despite-secret", "no-authentication")
 }
+
+// A client that is refused for want of a certificate is not sent to log in, which cannot work then.
+func TestAnonymousRefused(t *testing.T) {
+	t.Parallel()
+	file := servertest.WriteFile(t, t.TempDir(), "secret", tlsconf.NewSecrets().Text())
+	m := prepare(t, "one")
+	m.client = "https" + strings.TrimPrefix(m.client, "http")
+	if err := m.start(t, "--secret-file="+file, "--client-cert-auth=false"); err != nil {
+		t.Fatal(err)
+	}
+	for _, login := range []*clientv3.AuthConfig{nil, {Username: "root", Password: "pear"}} {
+		found := examineAs(t, clientv3.ConfigSpec{Endpoints: []string{m.client}, Auth: login,
+			Secure: &clientv3.SecureConfig{InsecureSkipVerify: true}}, nil)
+		expect(t, found, "anonymous-refused", m.client+" refuses clients without a certificate, because the member "+
+			"has a secret and authentication is disabled.")
+		absent(t, found, "not-allowed", "login-failed", "member-silent")
+	}
+}

@@ -70,7 +70,7 @@ var sections = []struct {
 	{"operations/install.md#what-is-where", []string{
 		"no-directory", "not-a-directory", "directory-unreadable", "directory-in-use", "directory-open",
 		"wrong-owner", "two-stores", "foreign-file", "no-member-yet"}},
-	{"operations/security.md#who-gets-in", []string{"open-despite-secret"}},
+	{"operations/security.md#who-gets-in", []string{"open-despite-secret", "anonymous-refused"}},
 	{"operations/security.md#add-users", []string{
 		"no-authentication", "root-without-password", "login-failed", "not-allowed"}},
 	{"operations/security.md#client-certificates", []string{

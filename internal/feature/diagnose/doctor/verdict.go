@@ -71,7 +71,7 @@ func (f *facts) judge(all []written) Verdict {
 		priorities = []string{"foreign-peer", "cluster-mismatch", "member-moved", "no-quorum", "no-leader"}
 	}
 	if len(f.responding()) == 0 { // the operator must get in first
-		priorities = slices.Concat([]string{"peer-port", "login-failed", "not-allowed"}, priorities)
+		priorities = slices.Concat([]string{"peer-port", "anonymous-refused", "login-failed", "not-allowed"}, priorities)
 		if find(all, "quarantined") != nil {
 			priorities = append([]string{"quarantined"}, priorities...)
 		}
