@@ -85,9 +85,18 @@ func TestUndeleteSinceIntegration(t *testing.T) {
 	check()
 
 	undelete(128, "cannot be used with", "--since=5", "--at=4")
-	undelete(1, "not known", "--since=24h") // before the member's start
+	undelete(1, "only at revision", "--since=99999")
+
+	// An entry of a registry can have the form of a lock's key. It is not passed over in silence.
+	do(clientv3.OpPut(lock, "10.0.0.1", clientv3.WithLease(lease.ID)))
+	deleted := do(clientv3.OpDelete(lock))
+	undelete(0, "1 named after their lease", fmt.Sprint("--since=", deleted))
+	undelete(0, "+ "+lock)
+
+	undelete(0, "Deleted since revision 1:", "--since=24h") // before the member's start
 	if _, err := c.Compact(ctx, released); err != nil {
 		t.Fatal(err)
 	}
+	undelete(1, "not known", "--since=24h")
 	undelete(1, fmt.Sprint("--since=", released+1), fmt.Sprint("--since=", since))
 }

@@ -127,7 +127,7 @@ func (o *undeleteFlags) parse(cmd *cobra.Command, args []string) (*undeletion, e
 	switch {
 	case len(args) != 1:
 		return nil, cmdline.BadArguments("undelete needs one key or prefix, and got %d arguments", len(args))
-	case cmd.Flags().Changed("since") && (o.since == "" || o.at != "" || o.from != "" || o.changed || o.exact || o.written != nil):
+	case cmd.Flags().Changed("since") && (o.since == "" || o.since == "0" || o.at != "" || o.from != "" || o.changed || o.exact || o.written != nil):
 		return nil, cmdline.BadArguments("--since needs a time or a revision, and cannot be used with --at, --from, " +
 			"--changed, --exact or --written")
 	case o.at == "" && (o.changed || o.exact || o.written != nil || cmd.Flags().Changed("at")):
@@ -168,6 +168,7 @@ type undeletion struct {
 	given           *pflag.FlagSet // the other flags
 	previewRevision int64          // the revision of the current keys in the preview
 	leases          map[int64]bool // whether each lease still exists
+	lockKeys        int            // with --since, the deleted keys that look like those of locks
 	existed         bool           // a key existed at the earlier revision
 }
 
@@ -427,6 +428,9 @@ func (u *undeletion) preview(ctx context.Context) (anyToWrite bool, err error) {
 	}
 	if n := counts['?']; n > 0 {
 		s.Printf("%d with ? are left out, because their last value is not known.\n", n)
+	}
+	if u.lockKeys > 0 {
+		s.Printf("%d named after their lease, like the keys of locks and elections, are left out. --at restores such keys.\n", u.lockKeys)
 	}
 	if chosen == 0 && u.only == nil || u.prefix && u.at == "" && u.since == "" { // one command may have deleted in several revisions
 		defer u.noteEarlierDeletion(ctx)

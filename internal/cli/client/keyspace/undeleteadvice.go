@@ -67,15 +67,17 @@ func (u *undeletion) proposeLastDeletion(ctx context.Context) error {
 	if err := cmp.Or(failed, err); err != nil {
 		return err
 	}
+	what := "deletion"
 	if released { // a lock that was held then must not come back, also not by the command that resumes
+		what = "deletion, apart from released locks,"
 		u.only.add(last.Revision)
 		if err := u.given.Set("written", fmt.Sprint(last.Revision)); err != nil {
 			return err
 		}
 	}
 	u.request.Revision, u.request.Time = last.Revision-1, 0
-	_, err = fmt.Fprintf(output.Prose(u.cmd), "The last deletion was in %s. Compared with revision %d:\n",
-		last.moment(), u.request.Revision)
+	_, err = fmt.Fprintf(output.Prose(u.cmd), "The last %s was in %s. Compared with revision %d:\n",
+		what, last.moment(), u.request.Revision)
 	return err
 }
 
@@ -85,7 +87,11 @@ func (u *undeletion) noteEarlierDeletion(ctx context.Context) {
 	last, err := u.findVersion(ctx, func(v keyVersion) bool {
 		newest := !seen[string(v.Key)]
 		seen[string(v.Key)] = true
-		return newest && v.Change == "delete" && v.Revision <= u.request.Revision
+		if !newest || v.Change != "delete" || v.Revision > u.request.Revision {
+			return false
+		}
+		isLock, _ := undo.WasLock(ctx, u.client.ActiveConnection(), v.Key, v.Revision) // this is only advice
+		return !isLock
 	})
 	if err == nil { // without the advice, the result of the command is the same
 		fmt.Fprintf(u.cmd.ErrOrStderr(), "%q was already gone then. It last existed at revision %d, and was deleted in %s. To restore from there: %s\n",

@@ -3,6 +3,7 @@ package keyspace
 import (
 	"context"
 	"fmt"
+	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
@@ -27,17 +28,36 @@ func (u *undeletion) fixRevisions(ctx context.Context) error {
 			u.request.Revision, u.request.Time = max(u.request.Revision, part.Revision), 0
 			return nil
 		})
-		if err != nil {
+		if err != nil && !u.allDeletionsAreLater(ctx) {
 			return err
 		}
+		u.request.Time = 0
 	}
 	now, err := u.client.Get(ctx, string(u.request.Key), clientv3.WithCountOnly(), clientv3.WithLimit(1))
 	if err != nil {
 		return err
 	}
-	u.previewRevision = now.Header.Revision
+	if u.previewRevision = now.Header.Revision; u.request.Revision > u.previewRevision {
+		return cmdline.WithExitCode(cmdline.ExitFailed,
+			fmt.Errorf("--since is %s, but the cluster is only at revision %d", u.since, u.previewRevision))
+	}
 	_, err = fmt.Fprintf(output.Prose(u.cmd), "Deleted since revision %d:\n", u.request.Revision+1)
 	return err
+}
+
+// allDeletionsAreLater reports whether the whole history of the keys is known to have no deletion before the requested
+// time. That is so in a cluster that is younger than that time, which then has no revision.
+func (u *undeletion) allDeletionsAreLater(ctx context.Context) bool {
+	r := &holdfastpb.VersionsRequest{Key: u.request.Key, RangeEnd: u.request.RangeEnd}
+	last, err := eachVersion(ctx, u.history, r, maxSearchedVersions, func(versions []keyVersion) error {
+		for _, v := range versions {
+			if at, err := time.Parse(time.RFC3339Nano, v.Time); v.Change == "delete" && (err != nil || at.UnixNano() < u.request.Time) {
+				return errFound
+			}
+		}
+		return nil
+	})
+	return err == nil && !last.GetMore() && last.GetMissing() == ""
 }
 
 // eachDeleted is eachDiff for --since. It visits the newest deletion first.
@@ -53,6 +73,8 @@ func (u *undeletion) eachDeleted(ctx context.Context, visit func(d keyDiff) erro
 				return visit(keyDiff{sign: '+', old: k.Last, chosen: true})
 			}
 			return visit(keyDiff{sign: '!', old: k.Last})
+		case undo.Lock:
+			u.lockKeys++
 		case undo.Unknown:
 			return visit(keyDiff{sign: '?', old: &holdfastpb.KeyValue{Key: k.Deletion.Key}})
 		}

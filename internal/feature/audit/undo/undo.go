@@ -28,6 +28,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"holdfast/internal/holdfastpb"
+	"holdfast/internal/lib/slots"
 )
 
 // Fate says what an undo does with a deleted key.
@@ -266,15 +267,19 @@ func isLock(key []byte, lease int64) bool {
 	return lease != 0 && bytes.HasSuffix(key, []byte("/"+strconv.FormatInt(lease, 16)))
 }
 
-// WasLock reports whether the key that a revision has deleted was that of a lock or an election.
+// WasLock reports whether the key that a revision has deleted was certain to be that of a lock. A key of that form with
+// a value of its own may be an election's, but also an entry of a service registry.
 func WasLock(ctx context.Context, conn grpc.ClientConnInterface, key []byte, revision int64) (was bool, err error) {
 	if _, err := strconv.ParseInt(string(key[bytes.LastIndexByte(key, '/')+1:]), 16, 64); err != nil {
 		return false, nil // no lease has this name
 	}
 	stream, err := holdfastpb.NewHistoryClient(conn).Keys(ctx,
-		&holdfastpb.KeysRequest{Key: key, Revision: revision - 1, KeysOnly: true})
+		&holdfastpb.KeysRequest{Key: key, Revision: revision - 1})
 	err = receive(stream, err, func(part *holdfastpb.KeysResponse) error {
-		was = was || len(part.Kvs) > 0 && isLock(key, part.Kvs[0].Lease)
+		for _, kv := range part.Kvs {
+			_, isTicket := slots.Parse(kv.Value)
+			was = isLock(key, kv.Lease) && (len(kv.Value) == 0 || isTicket)
+		}
 		return nil
 	})
 	if isForgotten(err) {
