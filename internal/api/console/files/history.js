@@ -142,7 +142,13 @@ class List {
     return [
       el('div', { class: 'tools' }, el('label', {}, el('span', {}, 'Restore the keys that were deleted since'), choice), undoButton(undo, result => result && this.undone(result))),
       el('p', { class: 'dim' }, 'With Editing on, Undo gives each key its last value. So does ', command),
+      this.next && el('p', { class: 'dim' }, 'Older deletions may exist. ', button('List more of them', () => this.readMany())),
     ]
+  }
+
+  /** readMany adds up to ten pages, for a script that has deleted many keys in several steps. */
+  async readMany() {
+    for (let page = 0; page < 10 && this.next && this.element.isConnected; page++) await this.read()
   }
 }
 

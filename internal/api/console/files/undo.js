@@ -8,7 +8,8 @@ import { name, plural, shellWord } from './text.js'
 /** @typedef {{key: string, range_end?: string}} Keys as requests have them */
 
 /** @type {Record<string, string>} Why a key stays deleted, by its fate. */
-export const reasons = { 'lease ended': 'the lease has ended', lock: 'locks and elections do not return', unknown: 'the last value was compacted' }
+export const reasons = { 'lease ended': 'the lease has ended', unknown: 'the last value was compacted',
+  lock: 'the name ends in the lease, as with locks and elections (History restores such a value)' }
 
 /**
  * undoButton returns a button that is offered while editing is on, and the place for its result. After a failure it can be pressed again.
