@@ -6,6 +6,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net"
+	"net/url"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -20,6 +22,7 @@ import (
 	"holdfast/internal/api/own/overviewapi"
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/cluster/transport"
+	"holdfast/internal/config"
 	"holdfast/internal/feature/diagnose/doctor"
 	"holdfast/internal/feature/diagnose/logins"
 	"holdfast/internal/feature/diagnose/record"
@@ -108,6 +111,10 @@ func (m *Member) flagsOfUser(name string) []string {
 // sharedFlags returns MemberDetails.SharedFlags.
 func (m *Member) sharedFlags() []string {
 	flags := m.config.SharedFlags()
+	isOwnAddress := func(u url.URL) bool { return !net.ParseIP(u.Hostname()).IsUnspecified() }
+	if urls := m.config.ListenMetricsURLs; len(urls) > 0 && !slices.ContainsFunc(urls, isOwnAddress) {
+		flags = append(flags, "--listen-metrics-urls="+config.FormatURLs(urls)) // these fit every machine
+	}
 	// A new member starts in another directory, where a relative path would name an archive of its own.
 	if i := slices.Index(flags, "--archive="+m.config.Archive); i >= 0 && m.config.Archive != "" {
 		if path, err := filepath.Abs(m.config.Archive); err == nil && !objstore.IsRemote(m.config.Archive) {
@@ -259,7 +266,7 @@ func (m *Member) startCommand(
 	}
 	members := m.node.Replica.Machine().Members()
 	fresh := shell.Member{Name: name, PeerURLs: peerURLs, Certificates: m.config.ClientCertificates(), SecretFile: m.config.SecretFile}
-	fresh.Shared = doctor.SharedFlags(overviewapi.CopyFor(o, root))
+	fresh.Shared, fresh.Differing = doctor.SharedFlags(overviewapi.CopyFor(o, root))
 	for _, one := range members {
 		fresh.Cluster = append(fresh.Cluster, &pb.Member{ID: uint64(one.ID), Name: one.Name, PeerURLs: one.PeerURLs, ClientURLs: one.ClientURLs})
 	}

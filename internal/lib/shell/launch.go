@@ -33,6 +33,15 @@ type Member struct {
 	Certificates bool                   // clients need certificates
 	SecretFile   string                 // replaces the files of certificates
 	Shared       []string               // the other settings of the members, as flags
+	Differing    []string               // the names of the flags in which the members differ
+}
+
+// DifferingNote says which settings the operator must choose for a new member. It is empty if there are none.
+func DifferingNote(flags []string) string {
+	if len(flags) == 0 {
+		return ""
+	}
+	return "The members differ in " + Text(strings.Join(flags, ", ")) + ", so choose for the new one."
 }
 
 // Command returns the command that starts the member, in several lines. files reports whether it
@@ -53,16 +62,20 @@ func (m *Member) Command() (line string, files bool) {
 		}
 	}
 	client := clientURL(peers, others)
+	isList := func(flag string) bool {
+		return strings.HasPrefix(flag, "--peers=") || strings.HasPrefix(flag, "--peers-file=")
+	}
+	listed, listen := slices.ContainsFunc(m.Shared, isList), ListenAt([]url.URL{client})
+	if ip := net.ParseIP(client.Hostname()); listed && ip.IsGlobalUnicast() { // as a listed member does by default
+		listen = append(listen, url.URL{Scheme: client.Scheme, Host: net.JoinHostPort("127.0.0.1", client.Port())})
+	}
 	lines := [][]string{
 		{"holdfast", "serve", "--name=" + m.Name, "--initial-cluster-state=existing"},
 		{"--initial-cluster=" + strings.Join(all, ",")},
 		{"--initial-advertise-peer-urls=" + strings.Join(m.PeerURLs, ","), "--listen-peer-urls=" + joinURLs(ListenAt(peers))},
-		{"--advertise-client-urls=" + client.String(), "--listen-client-urls=" + joinURLs(ListenAt([]url.URL{client}))},
+		{"--advertise-client-urls=" + client.String(), "--listen-client-urls=" + joinURLs(listen)},
 	}
-	isList := func(flag string) bool {
-		return strings.HasPrefix(flag, "--peers=") || strings.HasPrefix(flag, "--peers-file=")
-	}
-	if slices.ContainsFunc(m.Shared, isList) { // the list replaces --initial-cluster
+	if listed { // the list replaces --initial-cluster
 		lines = slices.Delete(lines, 1, 2)
 	}
 	if m.SecretFile != "" {
@@ -86,7 +99,11 @@ func (m *Member) Command() (line string, files bool) {
 	for i, words := range lines {
 		quoted[i] = Command(words...)
 	}
-	return strings.Join(quoted, " \\\n    "), files
+	line = strings.Join(quoted, " \\\n    ")
+	if note := DifferingNote(m.Differing); note != "" {
+		line += "\n# " + note
+	}
+	return line, files
 }
 
 // clientURL returns a suitable client URL for a member with these peer URLs: the host of its first peer URL, the

@@ -44,7 +44,8 @@ function lastBackup(b, revision) {
       el('p', { class: 'dim' }, 'The cluster records when a backup was stored, but cannot see its files. List the directory to check them.'),
     ] : el('p', { class: b.archive ? 'dim' : 'warning' }, 'No backup is recorded.', b.archive ? '' : ' Take one now, and schedule it.'),
     command('Take a backup', 'holdfast backup DIRECTORY ' + api.session.rootFlags),
-    command('List and restore', 'holdfast backup list DIRECTORY\nholdfast restore DIRECTORY --data-dir=new.holdfast'))
+    command('List and restore', 'holdfast backup list DIRECTORY\nholdfast restore DIRECTORY --data-dir=new.holdfast'),
+    el('p', { class: 'dim' }, 'If the cluster is encrypted, add --encryption-key=FILE to these commands.'))
 }
 
 /** @type {(b: Backups, revision: number, findings: import('./health.js').Finding[]) => HTMLElement} */

@@ -115,7 +115,7 @@ async function launch(name, peerURLs) {
   const { command, files } = await api.send('launch', { name, peerURLs })
   return [el('p', {}, 'Start ', shown(name), ' on its machine, in an empty directory' + (files ? ' with its certificates:' : ':')), el('pre', { tabindex: '0', 'aria-label': 'Command' }, shown(command)),
     el('p', { class: 'dim' }, api.session.root ? 'Files that the command names must exist on that machine. ' : 'Add the settings of the other members, which only the role root sees. ',
-      'When it has caught up, finish the replacement on this page.')]
+      / --peers(-file)?=/.test(command) ? 'It joins and gets its vote by itself.' : 'When it has caught up, finish the replacement on this page.')]
 }
 
 // start asks for the name of a member that was added and has not been started.

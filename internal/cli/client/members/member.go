@@ -85,7 +85,7 @@ In the simple format this prints the settings with which the new member is to be
 		case urls == "":
 			return cmdline.BadArguments("member peer urls not provided")
 		}
-		var shared []string
+		var shared, differing []string
 		err := f.Call(cmd, output.WithProtobuf, func(ctx context.Context, client *clientv3.Client) (output.Reply, error) {
 			add := client.MemberAdd
 			if learner {
@@ -95,12 +95,15 @@ In the simple format this prints the settings with which the new member is to be
 			if err == nil && terminal.IsInteractive(cmd) { // scripts get what etcdctl writes
 				// The member is added whatever comes of this call, so its error must not fail the command.
 				o, _ := readSettings(cmd.Context(), client, 0)
-				shared = doctor.SharedFlags(o)
+				shared, differing = doctor.SharedFlags(o)
 			}
 			return output.MemberAddReply(args[0], urls, (*pb.MemberAddResponse)(resp)), err
 		})
 		if err == nil && len(shared) > 0 {
 			fmt.Fprintf(cmd.ErrOrStderr(), "Also give it the settings of the other members: %s\n", shell.Command(shared...))
+		}
+		if note := shell.DifferingNote(differing); err == nil && note != "" {
+			fmt.Fprintln(cmd.ErrOrStderr(), note)
 		}
 		return err
 	})

@@ -323,7 +323,8 @@ func (r *replacement) printStartCommand(ctx context.Context, client *clientv3.Cl
 	if o != nil {
 		certificates = o.ClientCertificates // this client may show one that the members do not ask for
 	}
-	line, files := (&shell.Member{Name: r.name, PeerURLs: r.urls, Cluster: s.members, Shared: doctor.SharedFlags(o),
+	shared, differing := doctor.SharedFlags(o)
+	line, files := (&shell.Member{Name: r.name, PeerURLs: r.urls, Cluster: s.members, Shared: shared, Differing: differing,
 		Certificates: certificates, SecretFile: r.connector.SecretFile}).Command()
 	note := ""
 	if files {

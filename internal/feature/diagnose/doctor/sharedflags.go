@@ -8,9 +8,9 @@ import (
 	"holdfast/internal/holdfastpb"
 )
 
-// SharedFlags returns the settings for a new member: those that at least half of the reporting members have, each with
-// its most frequent value. So one member that lacks a setting does not pass its fault on.
-func SharedFlags(o *holdfastpb.OverviewResponse) (shared []string) {
+// SharedFlags returns the settings for a new member: those that most of the reporting members have with one value.
+// differing names the others, because a value of a single member may be a fault, or a file of its own.
+func SharedFlags(o *holdfastpb.OverviewResponse) (shared, differing []string) {
 	reporting, holders := 0, map[string]int{}
 	byName := map[string][]string{}
 	for _, m := range o.GetMembers() {
@@ -25,9 +25,12 @@ func SharedFlags(o *holdfastpb.OverviewResponse) (shared []string) {
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(byName)) {
-		if flags := byName[name]; 2*len(flags) >= reporting {
-			shared = append(shared, slices.MaxFunc(flags, func(a, b string) int { return holders[a] - holders[b] }))
+		usual := slices.MaxFunc(byName[name], func(a, b string) int { return holders[a] - holders[b] })
+		if 2*holders[usual] > reporting {
+			shared = append(shared, usual)
+		} else {
+			differing = append(differing, name)
 		}
 	}
-	return shared
+	return shared, differing
 }
