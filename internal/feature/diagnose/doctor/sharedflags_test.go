@@ -27,3 +27,21 @@ func TestSharedFlags(t *testing.T) {
 		}
 	}
 }
+
+// A member without --archive is a fault only beside one that has it. A member of 0.8.0 does not say.
+func TestArchiveUnset(t *testing.T) {
+	t.Parallel()
+	with := func(archives ...*bool) []Finding {
+		var probes []*probe
+		for i, has := range archives {
+			p := answered(string(rune('a'+i)), uint64(i+1), "")
+			p.details = &holdfastpb.MemberDetails{Archives: has}
+			probes = append(probes, p)
+		}
+		return summarize(factsOf(probes...)).Findings
+	}
+	expect(t, with(new(true), new(false)), "archive-unset",
+		"The member at b has no --archive, so nothing is archived while it is the leader.")
+	absent(t, with(new(false), new(false)), "archive-unset")
+	absent(t, with(new(true), nil), "archive-unset")
+}
