@@ -8,7 +8,7 @@ import (
 )
 
 // readSettings reads the configuration file at path and returns its values by setting. For lenient, see decodeFile.
-func readSettings(path string, readFile func(string) ([]byte, error), lenient bool) (map[string]rawValue, []Warning, error) {
+func (c *Config) readSettings(path string, readFile func(string) ([]byte, error), lenient bool) (map[string]rawValue, []Warning, error) {
 	if readFile == nil {
 		return nil, nil, &settingError{kind: ErrFile, text: fmt.Sprintf("The configuration file %s cannot be read here.", path)}
 	}
@@ -17,7 +17,7 @@ func readSettings(path string, readFile func(string) ([]byte, error), lenient bo
 		return nil, nil, &settingError{kind: ErrFile, cause: err, text: fmt.Sprintf("The configuration file %s cannot be read: %v. "+
 			"Check --config-file.", path, err)}
 	}
-	return decodeFile(path, content, lenient)
+	return c.decodeFile(path, content, lenient)
 }
 
 // decodeFile reads a configuration file, which is a YAML mapping from names of settings to values. A key without a
@@ -27,7 +27,7 @@ func readSettings(path string, readFile func(string) ([]byte, error), lenient bo
 // If lenient is set, unknown names only cause a warning. etcd ignores them silently, and files for
 // its earlier versions have many. Unknown names that may restrict who can connect are refused in
 // any case, except one that many files contain and no version of etcd knows.
-func decodeFile(path string, content []byte, lenient bool) (map[string]rawValue, []Warning, error) {
+func (c *Config) decodeFile(path string, content []byte, lenient bool) (map[string]rawValue, []Warning, error) {
 	text, err := decodeText(content)
 	if err != nil {
 		return nil, nil, inFile(path, err)
@@ -82,6 +82,7 @@ func decodeFile(path string, content []byte, lenient bool) (map[string]rawValue,
 		g.source, g.from = FromFile, fmt.Sprintf("%s, line %d", path, v.line)
 		into[key] = g
 	}
+	c.lost = append(c.lost, misspeltKeys(unknown, path)...)
 	if len(unknown) > 0 {
 		warnings = append(warnings, Warning(fmt.Sprintf("In the configuration file %s these keys are not settings, and are ignored: %s.", path, strings.Join(unknown, ", "))))
 	}

@@ -73,6 +73,18 @@ func misspeltProtections(environ []string) (lost []lostProtection) {
 	return lost
 }
 
+// misspeltKeys returns the protections that unknown keys of the configuration file at path probably mean. Only the name
+// etcd lets such keys pass.
+func misspeltKeys(unknown []string, path string) (lost []lostProtection) {
+	for _, key := range unknown {
+		if setting := protectionNear(holdfastPrefix + key); setting != "" {
+			lost = append(lost, lostProtection{setting, fmt.Sprintf("the key %q in the file %s matches no setting: "+
+				"rename it to %s, or remove it", key, path, setting)})
+		}
+	}
+	return lost
+}
+
 // overriddenProtections returns the protections among the flags and variables that the file at path overrides.
 func overriddenProtections(values map[string]rawValue, path string) (lost []lostProtection) {
 	for _, name := range slices.Sorted(maps.Keys(protections)) {

@@ -19,6 +19,9 @@ func TestCheckFounding(t *testing.T) {
 		{"", "HOLDFAST_ENCRYPTION_KEY=k", "secret-file: s", "set encryption-key there"},
 		{"--recovery-key=r", "", "encryption-key: k", "set recovery-key there"},
 		{"--secret-file=s", "", "secret-file: other", ""},
+		{"", "", "secret_file: s", "rename it to secret-file,"},
+		{"", "", "encryption-key-file: k", "rename it to encryption-key,"},
+		{"", "", "secret-file: s\nsecret_file: s\ncolour: red", ""},
 		{"--secret-file= --name=b", "ETCD_KEY_FILE=k", "name: a", ""},
 
 		{"", "HOLDFAST_ENCRYPTION_KEY_FILE=k", "", "rename it to HOLDFAST_ENCRYPTION_KEY,"},

@@ -120,7 +120,7 @@ func Parse(program string, args, environ []string, readFile func(path string) ([
 		}
 		c.lost = append(overriddenProtections(values, path.text), c.lost...)
 		var more []Warning
-		values, more, err = readSettings(path.text, readFile, program == etcdProgram)
+		values, more, err = c.readSettings(path.text, readFile, program == etcdProgram)
 		warnings = append(warnings, more...)
 		if err != nil {
 			return Config{}, warnings, err
