@@ -64,7 +64,7 @@ func TestTerminalIntegration(t *testing.T) {
 		t.Errorf("a value that is typed: %q", out)
 	}
 	// The lock is held until the command has said that it waits.
-	mustPrint(t, run(t, "put", "door/0", "", "--endpoints="+server.Endpoint()), 0, "OK")
+	mustPrint(t, run(t, "lock", "door", "--holder=ann", "--keep=forever", "--endpoints="+server.Endpoint()), 0)
 	waiter := exec.CommandContext(within(t), "script", "-qec",
 		servertest.Binary(t)+" lock door true"+endpoints, "/dev/null")
 	screen, err := waiter.StdoutPipe()
@@ -72,7 +72,7 @@ func TestTerminalIntegration(t *testing.T) {
 		t.Fatal(err)
 	}
 	said, _ := bufio.NewReader(screen).ReadString('\n') // after an error the text is incomplete
-	mustPrint(t, run(t, "del", "door/0", "--endpoints="+server.Endpoint()), 0, "1")
+	mustPrint(t, run(t, "unlock", "door", "--holder=ann", "--endpoints="+server.Endpoint()), 0)
 	if err := waiter.Wait(); err != nil || !strings.Contains(said, "Waiting: somebody else holds it") {
 		t.Errorf("a lock that is held: %q, %v", said, err)
 	}

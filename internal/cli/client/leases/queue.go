@@ -165,6 +165,9 @@ func (p *place) explainWait() (done func()) {
 		p.warn("%s", obstacle)
 	}
 	holders := describeHolders(p.name, p.seen)
+	if holders == "" { // only a plain key is in the way, and the warning has named it
+		return func() {}
+	}
 	notice := time.AfterFunc(time.Second, func() {
 		terminal.PrintIfInteractive(p.cmd, "Waiting: somebody else holds it. Ctrl-C gives up.\n%s", holders)
 	})
