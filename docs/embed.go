@@ -5,5 +5,5 @@ import "embed"
 
 // Files are the pages and their pictures.
 //
-//go:embed *.md *.png *.svg dev operations
+//go:embed *.md *.png *.svg dev operations reference
 var Files embed.FS

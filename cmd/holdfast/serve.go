@@ -167,7 +167,8 @@ func runMember(ctx context.Context, c config.Config, socketMode fs.FileMode, log
 	return endBySignal(logger)
 }
 
-// logRemovalAsEtcd writes etcd's line for a removed member, for which start scripts wait: see docs/dev/differences.md.
+// logRemovalAsEtcd writes etcd's line for a removed member, for which start scripts wait: see
+// docs/reference/differences.md.
 func logRemovalAsEtcd(c *config.Config, logger *zap.Logger) {
 	if c.AsEtcd() {
 		logger.Warn("the member has been permanently removed from the cluster")

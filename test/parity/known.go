@@ -9,7 +9,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
 
-// A Known is an accepted difference. docs/compat.md and docs/dev/differences.md have the same list.
+// A Known is an accepted difference. docs/compat.md and docs/reference/differences.md have the same list.
 type Known struct {
 	Name   string
 	Reason string

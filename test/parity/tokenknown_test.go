@@ -12,7 +12,8 @@ const (
 	permissionDenied = "PermissionDenied: etcdserver: permission denied"
 )
 
-// A tokenDifference is an accepted difference of TestTokens. docs/compat.md and docs/dev/differences.md list them too.
+// A tokenDifference is an accepted difference of TestTokens. docs/compat.md and docs/reference/differences.md list
+// them too.
 type tokenDifference struct {
 	reason string
 	covers func(tokenCell) bool

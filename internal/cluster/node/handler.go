@@ -68,7 +68,7 @@ func (p *Peers) Refused(id ident.MemberID, why error) {
 	}
 	p.logger.Warn("another member rejects this member's connections", zap.Stringer("member", id), zap.Error(why))
 	if errors.Is(why, transport.ErrWrongCluster) && p.settings.AsEtcd() {
-		// Start scripts wait for this line of etcd: see docs/dev/differences.md.
+		// Start scripts wait for this line of etcd: see docs/reference/differences.md.
 		p.logger.Warn("request sent was ignored by remote peer due to cluster ID mismatch",
 			zap.Stringer("remote-peer-id", id), zap.String("error", "cluster ID mismatch"))
 	}

@@ -176,7 +176,7 @@ func (p *peer) updateActive() {
 		p.mu.lastError = ""
 		p.metrics.active.Set(1)
 		p.t.log.Info("peer became active", id)
-		// Start scripts wait for this line of etcd: see docs/dev/differences.md.
+		// Start scripts wait for this line of etcd: see docs/reference/differences.md.
 		p.t.log.Info("established TCP streaming connection with remote peer",
 			zap.Stringer("local-member-id", p.t.self), zap.Stringer("remote-peer-id", p.id))
 		return
