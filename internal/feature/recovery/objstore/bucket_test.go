@@ -158,6 +158,7 @@ func TestOpen(t *testing.T) {
 		"s3://bucket?sse-kms-key-id=a":       "needs a value, and sse=aws:kms",
 		"s3://bucket?region=a&region=b":      "several values",
 		"s3://bucket?region=a;sse=AES256":    "semicolon",
+		"s3://bucket?no-sign-request=no":     "can only be true",
 		"s3://bucket?regoin=x":               "is not a bucket setting",
 	} {
 		if _, err := Open(vfs.Default, place); err == nil || !strings.Contains(err.Error(), want) {

@@ -5,160 +5,85 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
-	"os"
 	"strings"
 	"sync/atomic"
 	"time"
 
+	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/credentials/ec2rolecreds"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 )
 
-// The time limits of one request for credentials, and of all requests and programs that one renewal needs.
 const (
-	credentialsTimeout = 15 * time.Second
-	renewalTimeout     = time.Minute
+	// renewalTimeout limits all requests and programs that one renewal needs.
+	renewalTimeout = time.Minute
+	// rereadInterval is how long credentials without an end are used, so that their file can be replaced.
+	rereadInterval = time.Minute
 )
 
-// The variables that name the role of a service account, a pod or a container, in their order of precedence.
-const (
-	webIdentityVariable       = "AWS_WEB_IDENTITY_TOKEN_FILE"
-	containerRelativeVariable = "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"
-	containerFullVariable     = "AWS_CONTAINER_CREDENTIALS_FULL_URI"
-)
+// errNoCredentials means that a request was not sent, because it could not be signed.
+var errNoCredentials = errors.New("get the AWS credentials")
 
-// credentialChain finds credentials where tools for S3 look: the AWS_ variables, a profile, the role of the pod or
-// container, and the role of the machine. The settings alone choose the source. If that source fails, no other is
-// tried, because requests would then run under an identity that the user has not asked for.
-type credentialChain struct {
-	credentials.Expiry // credentials without an end are read again for each request, so files can be replaced
+// renewingCredentials gives the S3 library the credentials that Amazon's SDK finds. It asks again after half of their
+// remaining time, and keeps them if that fails. The SDK's own cache would ask only at their end, so that a short outage
+// of the token service would stop the archive, and it would never read a file again.
+type renewingCredentials struct {
+	credentials.Expiry // when to ask again
 
-	client         *http.Client
-	region         string                 // of the bucket; may be empty
-	unsignedReason atomic.Pointer[string] // why requests are not signed; nil while they are
+	fetch func(context.Context) (aws.Credentials, error)
+	last  atomic.Pointer[aws.Credentials] // nil at first, and after the store has refused them
 }
 
-func newCredentialChain(transport http.RoundTripper, region string) *credentialChain {
-	return &credentialChain{client: &http.Client{Transport: transport, Timeout: credentialsTimeout}, region: region}
-}
-
-// RetrieveWithCredContext implements credentials.Provider.
-func (s *credentialChain) RetrieveWithCredContext(c *credentials.CredContext) (credentials.Value, error) {
+// RetrieveWithCredContext implements credentials.Provider. The library makes one call at a time.
+func (r *renewingCredentials) RetrieveWithCredContext(c *credentials.CredContext) (credentials.Value, error) {
 	ctx := context.Background()
 	if c != nil && c.Context != nil {
 		ctx = c.Context
 	}
 	ctx, cancel := context.WithTimeout(ctx, renewalTimeout)
 	defer cancel()
-	source, value, err := s.fromNamedSource(ctx)
-	if source == "" {
-		value = s.fromMachineOrNone(ctx)
-	} else if err = cmp.Or(err, checkKeys(value)); err != nil {
-		return credentials.Value{}, fmt.Errorf("get the credentials of %s: %w", source, err)
+	keys, err := r.fetch(ctx)
+	if err == nil {
+		r.last.Store(&keys)
+	} else if last := r.last.Load(); last != nil && !last.Expired() {
+		keys = *last
+	} else {
+		return credentials.Value{}, fmt.Errorf("%w: %w", errNoCredentials, err)
 	}
-	if !value.SignerType.IsAnonymous() {
-		s.unsignedReason.Store(nil)
+	wait := rereadInterval
+	if keys.CanExpire {
+		wait = time.Until(keys.Expires) / 2
 	}
-	s.SetExpiration(value.Expiration, credentials.DefaultExpiryWindow)
-	return value, nil
+	r.SetExpiration(time.Now().Add(wait), 0)
+	return credentials.Value{
+		AccessKeyID:     keys.AccessKeyID,
+		SecretAccessKey: keys.SecretAccessKey,
+		SessionToken:    keys.SessionToken,
+		SignerType:      credentials.SignatureV4,
+	}, nil
 }
 
 // Retrieve implements credentials.Provider.
-func (s *credentialChain) Retrieve() (credentials.Value, error) {
-	return s.RetrieveWithCredContext(nil)
+func (r *renewingCredentials) Retrieve() (credentials.Value, error) {
+	return r.RetrieveWithCredContext(nil)
 }
 
-// fromNamedSource asks the first source that the user has named. source describes it, and is empty if there is none.
-func (s *credentialChain) fromNamedSource(ctx context.Context) (source string, value credentials.Value, err error) {
-	chosen := cmp.Or(os.Getenv("AWS_PROFILE"), os.Getenv("AWS_DEFAULT_PROFILE"))
-	name := cmp.Or(chosen, "default")
-	files, err := readSharedFiles(chosen != "")
-	// Keys in the variables come first, unless the chosen profile is to assume its role with them.
-	forRole := err == nil && files.profiles[chosen]["credential_source"] == "Environment"
-	if value = fromVariables(); !forRole && (value.AccessKeyID != "" || value.SecretAccessKey != "") {
-		return "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY", value, nil
-	}
-	source = fmt.Sprintf("the AWS profile %q", name)
+// fetchCredentials reads the settings anew, and asks the source that they select. region is that of the bucket, if
+// known.
+func fetchCredentials(ctx context.Context, region string) (aws.Credentials, error) {
+	settings, err := loadSettingsForRoles(ctx, cmp.Or(region, "us-east-1"))
 	if err != nil {
-		return source, value, err
+		return aws.Credentials{}, err
 	}
-	if chosen != "" || files.profiles[name].namesCredentials() {
-		value, err = s.fromProfile(ctx, files, name, nil)
-		return source, value, err
-	}
-	if variable := roleVariable(); variable != "" {
-		value, err = s.fromPlatform(ctx)
-		return "the pod or container (" + variable + ")", value, err
-	}
-	if os.Getenv("AWS_ROLE_ARN") != "" {
-		return "AWS_ROLE_ARN", value, errors.New(webIdentityVariable + " is not set")
-	}
-	// A file that the user has named was meant to have the credentials. An empty one only switches off ~/.aws.
-	for _, variable := range []string{credentialsFileVariable, configFileVariable} {
-		path := os.Getenv(variable)
-		if path == "" {
-			continue
-		}
-		info, err := os.Stat(path)
-		if err == nil && info.Size() > 0 && variable == credentialsFileVariable {
-			err = fmt.Errorf("%s has no credentials in the profile default: choose one with AWS_PROFILE", path)
-		}
-		if err != nil {
-			return variable, value, err
-		}
-	}
-	return "", value, nil
-}
-
-// fromMachineOrNone returns the role of the machine. Without one requests are not signed, which is enough for a public
-// bucket.
-func (s *credentialChain) fromMachineOrNone(ctx context.Context) credentials.Value {
-	value, err := s.fromPlatform(ctx)
-	if err == nil {
-		return value
-	}
-	why := "no credentials are in the AWS_ variables or the shared file, and the machine has none: " + err.Error()
-	s.unsignedReason.Store(&why)
-	return credentials.Value{SignerType: credentials.SignatureAnonymous}
-}
-
-// fromPlatform returns the role that roleVariable names, or else that of the machine.
-func (s *credentialChain) fromPlatform(ctx context.Context) (credentials.Value, error) {
-	role := &credentials.IAM{Client: s.client} // it reads the same variables
-	switch roleVariable() {
-	case webIdentityVariable:
-		role.Endpoint = os.Getenv("AWS_ENDPOINT_URL_STS")
-	case "":
-		if strings.EqualFold(os.Getenv("AWS_EC2_METADATA_DISABLED"), "true") {
-			return credentials.Value{}, errors.New("AWS_EC2_METADATA_DISABLED is true")
-		}
-		role.Endpoint = strings.TrimRight(os.Getenv("AWS_EC2_METADATA_SERVICE_ENDPOINT"), "/")
-	}
-	return role.RetrieveWithCredContext(&credentials.CredContext{Context: ctx})
-}
-
-// roleVariable returns the variable that names the role of a service account, pod or container, or "".
-func roleVariable() string {
-	for _, name := range []string{webIdentityVariable, containerRelativeVariable, containerFullVariable} {
-		if os.Getenv(name) != "" {
-			return name
-		}
-	}
-	return ""
-}
-
-func fromVariables() credentials.Value {
-	value, _ := new(credentials.EnvAWS).RetrieveWithCredContext(nil) // it never fails
-	return value
-}
-
-// checkKeys refuses incomplete credentials, with which the library would send unsigned requests.
-func checkKeys(value credentials.Value) error {
+	keys, err := settings.Credentials.Retrieve(ctx)
 	switch {
-	case value.AccessKeyID == "":
-		return errors.New("the access key id is missing")
-	case value.SecretAccessKey == "":
-		return errors.New("the secret access key is missing")
+	case err == nil && !keys.HasKeys(): // the S3 library would not sign the request
+		err = fmt.Errorf("%s has returned no keys", keys.Source)
+	case err == nil:
+	case strings.Contains(err.Error(), "process output:"): // the SDK quotes that output, which may have secrets
+		err = errors.New("the output of credential_process is not credentials in JSON")
+	case aws.IsCredentialsProvider(settings.Credentials, (*ec2rolecreds.Provider)(nil)):
+		err = fmt.Errorf("the AWS_ variables and the profile have none, and neither has the machine: %w", err)
 	}
-	return nil
+	return keys, err
 }

@@ -23,10 +23,13 @@ const (
 
 // retry calls do until it succeeds, fails in a way that another attempt would not change, or stalls twice in a row.
 func (b *s3Store) retry(ctx context.Context, do func() error) error {
+	if err := b.connect(ctx); err != nil {
+		return err
+	}
 	var last error
 	for attempt, pause := 1, b.pause; ; attempt, pause = attempt+1, 2*pause {
 		err := do()
-		b.dropExpiredToken(err)
+		b.dropRefusedKeys(err)
 		switch {
 		case err == nil:
 			return nil
@@ -46,9 +49,10 @@ func (b *s3Store) retry(ctx context.Context, do func() error) error {
 	}
 }
 
-// dropExpiredToken makes the next request fetch new credentials, if the store says that these have expired.
-func (b *s3Store) dropExpiredToken(err error) {
-	if strings.HasPrefix(errorCode(err), "ExpiredToken") {
+// dropRefusedKeys makes the next request fetch new credentials, if the store says that these are no longer valid.
+func (b *s3Store) dropRefusedKeys(err error) {
+	if code := errorCode(err); strings.HasPrefix(code, "ExpiredToken") || code == "InvalidAccessKeyId" {
+		b.credentials.last.Store(nil)
 		b.signing.Expire()
 	}
 }
@@ -57,6 +61,9 @@ func (b *s3Store) dropExpiredToken(err error) {
 func transient(err error) bool {
 	if _, wrong := errors.AsType[*tls.CertificateVerificationError](err); wrong {
 		return false
+	}
+	if errors.Is(err, errNoCredentials) {
+		return false // Amazon's SDK has already tried again
 	}
 	answer, answered := errors.AsType[minio.ErrorResponse](err)
 	if !answered {

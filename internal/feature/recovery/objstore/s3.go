@@ -16,8 +16,10 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
+	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 	"github.com/minio/minio-go/v7/pkg/encrypt"
@@ -25,8 +27,10 @@ import (
 
 // s3Store is a Store in an S3 bucket. No other package imports the S3 library.
 type s3Store struct {
-	client      *minio.Core
-	credentials *credentialChain
+	connecting  sync.Mutex
+	client      *minio.Core // set once, by connect
+	region      string      // from the location or the variables; may be empty
+	credentials renewingCredentials
 	signing     *credentials.Credentials // the last result of credentials
 	name        string                   // of the store's bucket
 	prefix      string                   // of all objects, with a slash at the end; or empty
@@ -38,7 +42,9 @@ type s3Store struct {
 // s3Scheme is the scheme in the location of a bucket: s3://bucket/prefix?endpoint=URL&region=NAME.
 const s3Scheme = "s3"
 
-var s3Settings = []string{"endpoint", "region", "sse", "sse-kms-key-id"}
+const amazonEndpoint = "https://s3.amazonaws.com"
+
+var s3Settings = []string{"endpoint", "region", "sse", "sse-kms-key-id", "no-sign-request"}
 
 // openS3 returns the Store at u. It sends nothing.
 func openS3(u *url.URL) (Store, error) {
@@ -57,33 +63,69 @@ func openS3(u *url.URL) (Store, error) {
 	if u.Host == "" || u.User != nil {
 		return nil, errors.New("it must be s3://bucket/prefix, without a user")
 	}
-	inVariable := cmp.Or(os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"))
-	endpoint := cmp.Or(inVariable, "https://s3.amazonaws.com")
-	if settings.Has("endpoint") {
-		endpoint = settings.Get("endpoint")
-	}
-	at, err := url.Parse(endpoint)
-	if err != nil || at.Host == "" || at.Scheme != "http" && at.Scheme != "https" || strings.Trim(at.Path, "/") != "" {
-		return nil, fmt.Errorf("the endpoint %q must be http:// or https:// with a host, and nothing else", endpoint)
-	}
-	region := cmp.Or(os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION"))
-	if settings.Has("region") {
-		region = settings.Get("region")
-	}
-	transport, err := minio.DefaultTransport(at.Scheme == "https")
-	if err != nil {
-		return nil, err
-	}
-	transport.ResponseHeaderTimeout = 0 // it would count while the request is still in buffers; see watchdog
-	b := &s3Store{name: u.Host, credentials: newCredentialChain(transport, region), part: s3Part, pause: firstPause}
+	b := &s3Store{name: u.Host, part: s3Part, pause: firstPause}
 	if prefix := strings.Trim(u.Path, "/"); prefix != "" {
 		b.prefix = prefix + "/"
 	}
 	if b.sse, err = encryption(settings); err != nil {
 		return nil, err
 	}
-	b.signing = credentials.New(b.credentials)
-	b.client, err = minio.NewCore(at.Host, &minio.Options{
+	b.region = cmp.Or(os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION"))
+	if settings.Has("region") {
+		b.region = settings.Get("region")
+	}
+	b.credentials.fetch = func(ctx context.Context) (aws.Credentials, error) { return fetchCredentials(ctx, b.region) }
+	switch unsigned := settings.Get("no-sign-request"); {
+	case !settings.Has("no-sign-request"):
+		b.signing = credentials.New(&b.credentials)
+	case unsigned == "true":
+		b.signing = credentials.NewStaticV4("", "", "")
+	default:
+		return nil, fmt.Errorf("no-sign-request is %q, but can only be true", unsigned)
+	}
+	if settings.Has("endpoint") {
+		if b.client, err = b.newClient(settings.Get("endpoint"), b.region); err != nil {
+			return nil, err
+		}
+	}
+	return b, nil
+}
+
+// connect makes the client if the location has no endpoint. It precedes each request, and is not part of openS3, so
+// that a profile which cannot be read yet stops only the archive, and not the member.
+func (b *s3Store) connect(ctx context.Context) error {
+	b.connecting.Lock()
+	defer b.connecting.Unlock()
+	if b.client != nil {
+		return nil
+	}
+	settings, err := loadSettings(ctx)
+	if err != nil {
+		return fmt.Errorf("read the AWS settings: %w", err)
+	}
+	// A profile's region counts only beside its endpoint. At Amazon a bucket may be in any region, and the store tells it.
+	endpoint, region := configuredEndpoint(ctx, settings, "S3")
+	if b.client, err = b.newClient(cmp.Or(endpoint, amazonEndpoint), cmp.Or(b.region, region)); err != nil {
+		return err
+	}
+	if endpoint == "" {
+		b.client.SetS3EnableDualstack(true)
+	}
+	return nil
+}
+
+// newClient returns a client that sends its requests to an endpoint.
+func (b *s3Store) newClient(endpoint, region string) (*minio.Core, error) {
+	at, err := url.Parse(endpoint)
+	if err != nil || at.Host == "" || at.Scheme != "http" && at.Scheme != "https" || strings.Trim(at.Path, "/") != "" {
+		return nil, fmt.Errorf("the endpoint %q must be http:// or https:// with a host, and nothing else", endpoint)
+	}
+	transport, err := minio.DefaultTransport(at.Scheme == "https")
+	if err != nil {
+		return nil, err
+	}
+	transport.ResponseHeaderTimeout = 0 // it would count while the request is still in buffers; see watchdog
+	client, err := minio.NewCore(at.Host, &minio.Options{
 		Creds:      b.signing,
 		Secure:     at.Scheme == "https",
 		Region:     region,
@@ -93,11 +135,9 @@ func openS3(u *url.URL) (Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	if inVariable != "" || settings.Has("endpoint") {
-		// The library would use the dual-stack name of an Amazon endpoint, which a private network may not serve.
-		b.client.SetS3EnableDualstack(strings.Contains(at.Host, "dualstack."))
-	}
-	return b, nil
+	// The library would use the dual-stack name of an Amazon endpoint, which a private network may not serve.
+	client.SetS3EnableDualstack(strings.Contains(at.Host, "dualstack."))
+	return client, nil
 }
 
 // encryption returns how the store is asked to encrypt objects. The settings are named as in Amazon's command line.
@@ -123,13 +163,11 @@ func errorCode(err error) string {
 
 // wrapError adds the object's name to an error, and the permission that a denied request needs.
 func (b *s3Store) wrapError(name, permission string, err error) error {
-	switch code, unsigned := errorCode(err), b.credentials.unsignedReason.Load(); {
+	switch code := errorCode(err); {
 	case err == nil:
 		return nil
 	case code == minio.NoSuchBucket:
 		return fmt.Errorf("the store has no bucket %s: %w", b.name, err)
-	case code == minio.AccessDenied && unsigned != nil:
-		return fmt.Errorf("%s: %w (%s)", name, err, *unsigned)
 	case code == minio.AccessDenied:
 		return fmt.Errorf("%s: %w (the request needs the permission %s)", name, err, permission)
 	}
@@ -145,10 +183,13 @@ func checksums(content []byte) (md5Base64, sha256Hex string) {
 
 // Put writes an object in one request, without retries: its callers try again, and decide when the store counts as unreachable.
 func (b *s3Store) Put(ctx context.Context, name string, content []byte) error {
+	if err := b.connect(ctx); err != nil {
+		return err
+	}
 	m, s := checksums(content)
 	o := minio.PutObjectOptions{ServerSideEncryption: b.sse, DisableContentSha256: true}
 	_, err := b.client.PutObject(ctx, b.name, b.prefix+name, bytes.NewReader(content), int64(len(content)), m, s, o)
-	b.dropExpiredToken(err)
+	b.dropRefusedKeys(err)
 	return b.wrapError(name, "s3:PutObject", err)
 }
 

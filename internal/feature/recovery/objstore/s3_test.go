@@ -204,7 +204,10 @@ func TestCredentials(t *testing.T) {
 		const role = `{"Code":"Success","AccessKeyId":%q,"SecretAccessKey":"s","Token":"t","Expiration":"2099-01-01T00:00:00Z"}`
 		switch path := r.URL.Path; {
 		case away.Load():
-			http.Error(w, "away", http.StatusServiceUnavailable)
+			http.Error(w, "away", http.StatusNotFound) // the SDK does not pause and try again after this status
+		case r.Method == http.MethodPut: // the token of the instance metadata
+			w.Header().Set("X-Aws-Ec2-Metadata-Token-Ttl-Seconds", "60")
+			fmt.Fprint(w, "token")
 		case path == "/pod":
 			fmt.Fprintf(w, role, "pod")
 		case strings.HasPrefix(path, "/sts"):
@@ -238,9 +241,14 @@ func TestCredentials(t *testing.T) {
 			b := s.open(t, "")
 			asked.Store(0)
 			away.Store(true)
-			if err := b.Put(t.Context(), "1", nil); err == nil || !strings.Contains(err.Error(), "credentials") {
+			if err := b.Put(t.Context(), "1", nil); !errors.Is(err, errNoCredentials) {
 				t.Errorf("while the service is away: %v", err)
 			}
+			s.change(func() {
+				if s.requests > 0 {
+					t.Error("a request was sent without credentials")
+				}
+			})
 			away.Store(false)
 			if err := b.Put(t.Context(), "1", nil); (err == nil) != (keyID != "none") || (asked.Load() > 0) != (keyID == "machine") {
 				t.Errorf("%v, after %d requests for the role of the machine", err, asked.Load())

@@ -17,6 +17,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -30,7 +31,7 @@ type testStore struct {
 
 	mu       sync.Mutex
 	rights   []string // at first those of the manual's policy
-	keyID    string   // that must sign requests
+	keyID    string   // that must sign requests; empty if none may
 	sse      string   // the encryption that the bucket's policy demands, with its key
 	noSSE    bool     // it ignores the header
 	requests int
@@ -45,8 +46,29 @@ type testUpload struct {
 	parts map[int][]byte
 }
 
-// The library pauses after each failure, although it does not try again.
-func init() { minio.DefaultRetryUnit = time.Microsecond }
+// TestMain fails if a test sends a request to a default address, such as Amazon's or the instance metadata. Requests
+// that are not for loopback go to a proxy, which only records them. HOLDFAST_S3 may name any store.
+func TestMain(m *testing.M) {
+	minio.DefaultRetryUnit = time.Microsecond // the library pauses after each failure, although it does not try again
+	var strayed atomic.Bool
+	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		fmt.Println("FAIL: a test has sent a request for", r.Host)
+		strayed.Store(true)
+		w.WriteHeader(http.StatusForbidden)
+	}))
+	variables := map[string]string{"AWS_EC2_METADATA_DISABLED": "true"}
+	if os.Getenv("HOLDFAST_S3") == "" {
+		variables["HTTP_PROXY"], variables["HTTPS_PROXY"], variables["NO_PROXY"] = proxy.URL, proxy.URL, "localhost"
+	}
+	for name, value := range variables {
+		if err := os.Setenv(name, value); err != nil {
+			panic(err)
+		}
+	}
+	if code := m.Run(); code != 0 || strayed.Load() {
+		os.Exit(1)
+	}
+}
 
 // testPart is the smallest part that the test store takes. Real stores have 5 MiB.
 const testPart = 64 << 10
@@ -64,12 +86,14 @@ func newTestStore(t *testing.T) *testStore {
 	s.url = server.URL
 	for _, variable := range os.Environ() {
 		if name, _, _ := strings.Cut(variable, "="); strings.HasPrefix(name, "AWS_") {
-			t.Setenv(name, "")
+			t.Setenv(name, "") // restores it after the test
+			check(t, os.Unsetenv(name))
 		}
 	}
 	none := os.DevNull
 	for name, value := range map[string]string{"AWS_ACCESS_KEY_ID": "test", "AWS_SECRET_ACCESS_KEY": "secret", "AWS_SHARED_CREDENTIALS_FILE": none, "AWS_CONFIG_FILE": none,
-		"AWS_EC2_METADATA_DISABLED": "true", "AWS_EC2_METADATA_SERVICE_ENDPOINT": s.url, "AWS_ENDPOINT_URL_STS": s.url} {
+		"AWS_EC2_METADATA_DISABLED": "true", "AWS_EC2_METADATA_SERVICE_ENDPOINT": s.url, "AWS_ENDPOINT_URL_STS": s.url,
+		"AWS_MAX_ATTEMPTS": "1"} {
 		t.Setenv(name, value)
 	}
 	return s
@@ -143,8 +167,10 @@ func (s *testStore) checkHeaders(r *http.Request, body []byte) (status int, code
 		}
 	}
 	switch {
+	case r.Header.Get("Authorization") == "" && s.keyID == "": // a public bucket
+		return 0, ""
 	case !strings.HasPrefix(r.Header.Get("Authorization"), "AWS4-HMAC-SHA256 Credential="+s.keyID+"/"): // Backblaze: only version 4
-		return 403, "AccessDenied"
+		return 403, "InvalidAccessKeyId"
 	case !slices.Contains(s.rights, rightOf(r)), begins && sse != s.sse && !s.noSSE: // Amazon: the policy
 		return 403, "AccessDenied"
 	case r.Header.Get("X-Amz-Content-Sha256") != fmt.Sprintf("%x", sha256.Sum256(body)) && len(body) > 0: // Google: no signed chunks
