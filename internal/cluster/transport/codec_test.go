@@ -119,17 +119,11 @@ func golden(t testing.TB) map[string][]byte {
 	existing.Existing = true
 	lower := versions
 	lower.Priority = -1
-	deltas := lower
-	deltas.Reports, deltas.Deltas = true, true
-	recovered := deltas
-	recovered.Recovery = 0x0102030405060708
+	recovered := lower
+	recovered.Reports, recovered.Recovery = true, 0x0102030405060708
 	return map[string][]byte{
 		"hello-recovered":   hello{min: 1, max: 1, class: ClassUrgent, from: 1, to: 2, versions: recovered}.encode(),
 		"welcome-recovered": helloReply{protocol: 1, min: 1, max: 1, member: 2, versions: recovered}.encode(),
-
-		"hello-deltas":   hello{min: 1, max: 1, class: ClassUrgent, from: 1, to: 2, versions: deltas}.encode(),
-		"welcome-deltas": helloReply{protocol: 1, min: 1, max: 1, member: 2, versions: deltas}.encode(),
-		"deltas":         deltaFrame(),
 
 		"hello-priority":   hello{min: 1, max: 1, class: ClassData, cluster: testCluster, from: 1, to: 2, versions: lower}.encode(),
 		"welcome-priority": helloReply{status: statusAccepted, protocol: 1, min: 1, max: 1, cluster: testCluster, member: 2, versions: lower}.encode(),
@@ -190,12 +184,12 @@ func TestGoldenFrames(t *testing.T) {
 			t.Errorf("%s is encoded as\n%x\nwant\n%x", name, b, want)
 		}
 		switch name {
-		case "hello", "hello-priority", "hello-told", "hello-existing", "hello-deltas", "hello-recovered":
+		case "hello", "hello-priority", "hello-told", "hello-existing", "hello-recovered":
 			h, err := readHello(bytes.NewReader(want))
 			if err != nil || !bytes.Equal(h.encode(), want) {
 				t.Errorf("%s: %+v, %v", name, h, err)
 			}
-		case "welcome", "welcome-priority", "welcome-told", "welcome-existing", "welcome-deltas", "welcome-recovered":
+		case "welcome", "welcome-priority", "welcome-told", "welcome-existing", "welcome-recovered":
 			body, err := readSealed(bytes.NewReader(want))
 			if err != nil {
 				t.Fatal(err)
@@ -208,6 +202,18 @@ func TestGoldenFrames(t *testing.T) {
 				t.Errorf("%s: %v", name, err)
 			}
 		}
+	}
+}
+
+// A member of 0.8.0 offers to accept deltas of health reports. Its hello is read, and the offer is ignored.
+func TestHelloWithDeltas(t *testing.T) {
+	text, err := os.ReadFile("testdata/v1/hello-deltas.hex")
+	if err != nil {
+		t.Fatal(err)
+	}
+	h, err := readHello(hex.NewDecoder(strings.NewReader(strings.ReplaceAll(string(text), "\n", ""))))
+	if err != nil || !h.versions.Reports || h.versions.Priority != -1 || h.versions.Recovery != 0x0102030405060708 {
+		t.Errorf("%+v, %v", h, err)
 	}
 }
 

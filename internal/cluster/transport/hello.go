@@ -58,7 +58,7 @@ const (
 
 // The second byte of flags, which a hello and a helloReply have if it is not zero.
 const (
-	helloDeltas    = 1 << iota // Hello.Deltas
+	_              = 1 << iota // 0.8.0 sets it; a member that sets it gets messages that only 0.8.0 can read
 	helloRecovered             // Hello.Recovery follows, in 8 bytes
 )
 
@@ -127,11 +127,8 @@ func (h Hello) appendFlags(b []byte, others byte) []byte {
 	if h.Priority != 0 {
 		b = append(b, byte(h.Priority))
 	}
-	if second := flagIf(h.Reports && h.Deltas, helloDeltas) | flagIf(h.Recovery != 0, helloRecovered); second != 0 {
-		b = append(b, second)
-	}
 	if h.Recovery != 0 {
-		b = binary.BigEndian.AppendUint64(b, h.Recovery)
+		b = binary.BigEndian.AppendUint64(append(b, helloRecovered), h.Recovery)
 	}
 	return b
 }
@@ -150,9 +147,7 @@ func (h *Hello) readFlags(d *codec.Reader) byte {
 	if d.Left() == 0 {
 		return flags
 	}
-	second := d.Byte()
-	h.Deltas = second&helloDeltas != 0 && h.Reports
-	if second&helloRecovered != 0 {
+	if d.Byte()&helloRecovered != 0 {
 		h.Recovery = d.Uint64()
 	}
 	return flags

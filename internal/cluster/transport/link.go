@@ -39,9 +39,6 @@ type link struct {
 	wake   chan struct{} // signals that the outbox has data
 	kick   chan struct{} // ends the pause before the next attempt to connect
 
-	// base is nil unless the other end of the current connection accepts deltas. Only the writer goroutine uses it.
-	base *deltaBase
-
 	// down is true while the last attempt to reach the peer has failed.
 	down atomic.Bool
 	// sent counts the bytes given to the current connection, including a write that still waits.
@@ -95,9 +92,6 @@ func (l *link) run(ctx context.Context) {
 		backoff.reset()
 		gone = goneWatch{armed: l.class == ClassUrgent && l.p.answersAtURLs(l.class, conn)}
 		l.p.setHello(h)
-		if l.base = nil; h.Deltas {
-			l.base = new(deltaBase)
-		}
 		l.down.Store(false)
 		started := time.Now()
 		l.use(ctx, conn)

@@ -100,9 +100,6 @@ type Hello struct {
 	Priority int8
 	// Reports means that the member sends and accepts KindHealth. Older releases never set it.
 	Reports bool
-	// Deltas means that the member also accepts a report as its difference from the previous one. It counts only
-	// together with Reports. Releases up to 0.5.0 never set it.
-	Deltas bool
 	// Restored means that a restore has made the member's data directory. Releases up to 0.5.0 never set it.
 	Restored bool
 	// BeganEmpty means that the member has bootstrapped with an empty store, and had not seen all members when it

@@ -73,11 +73,7 @@ func (l *messageLink) fill(b []byte) []byte {
 			b, start = appendFrame(b, frameMessages)
 			entries = n
 		}
-		if m.Kind == KindHealth && l.base != nil {
-			b = l.base.appendReport(b, m.Payload)
-		} else {
-			b = appendMessage(b, m, l.p.t.self)
-		}
+		b = appendMessage(b, m, l.p.t.self)
 	}
 	endFrame(b, start)
 	l.closeFrame(len(l.group), len(b)-before)

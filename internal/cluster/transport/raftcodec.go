@@ -141,7 +141,6 @@ type messagesDecoder struct {
 	from, to ident.MemberID
 	// zeroCopy is true if bodies are not reused. Then messages refer to the body instead of copies.
 	zeroCopy bool
-	base     deltaBase
 }
 
 // decode returns the messages of a body, or an error that wraps errFrame.
@@ -160,16 +159,8 @@ func (md *messagesDecoder) decode(body []byte) ([]Message, error) {
 			if m.Raft, err = md.raft(d, &entries); err != nil {
 				return nil, err
 			}
-		case KindForward, KindRefused, KindDigest:
+		case KindForward, KindRefused, KindDigest, KindHealth:
 			m.Payload = md.keep(d.Span())
-		case KindHealth:
-			m.Payload = md.keep(d.Span())
-			md.base.remember(m.Payload)
-		case kindHealthDelta:
-			m.Kind = KindHealth
-			if m.Payload, err = md.base.apply(d.Span()); err != nil {
-				return nil, err
-			}
 		default:
 			return nil, fmt.Errorf("%w: a message of the unknown kind %d", errFrame, m.Kind)
 		}

@@ -267,7 +267,7 @@ func (s *snapshotSender) sendChunks(ctx context.Context, write func([]byte) erro
 		if n < a.next {
 			continue
 		}
-		if err := s.t.rate.take(ctx, len(chunk)); err != nil {
+		if err := keepPace(ctx, s.t.pace, len(chunk)); err != nil {
 			return s.cause(ctx, err)
 		}
 		s.buffer = appendChunk(s.buffer[:0], n, s.chunks[n].sum, chunk)

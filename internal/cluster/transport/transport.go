@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"go.uber.org/zap"
+	"golang.org/x/time/rate"
 
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/invariant"
@@ -27,7 +28,7 @@ type Transport struct {
 	self       ident.MemberID
 	log        *zap.Logger
 	notifier   *notifier
-	rate       *tokenBucket
+	pace       *rate.Limiter
 	rejections listener.RejectionLog
 	http       *httpServer
 
@@ -70,7 +71,7 @@ func New(c Config) *Transport {
 		self:     c.Identity.Member,
 		log:      cmp.Or(c.Logger, zap.NewNop()),
 		notifier: newNotifier(),
-		rate:     &tokenBucket{rate: float64(c.SnapshotBytesPerSecond)},
+		pace:     newPace(c.SnapshotBytesPerSecond),
 	}
 	t.incarnations.persist = c.KeepIncarnations
 	t.incarnations.known.Store(&c.Incarnations)
