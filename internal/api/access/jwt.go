@@ -135,7 +135,7 @@ func keyOf(content []byte, k pemfile.Kind) ([]byte, error) {
 	}
 	keys := blocks.Of(k)
 	if len(keys) > 1 {
-		return nil, fmt.Errorf("it holds more than one %s, at lines %d and %d; keep only the one to use", k, keys[0].Line, keys[1].Line)
+		return nil, fmt.Errorf("it holds more than one %s; keep only the one to use", k)
 	}
 	return keys[0].PEM(), nil
 }

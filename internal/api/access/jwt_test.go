@@ -101,7 +101,7 @@ func TestKeyFiles(t *testing.T) {
 		"priv-key=parameters":            "",
 		"priv-key=both,pub-key=both":     "",
 		"pub-key=two.pub":                "the key pub-key=two.pub cannot be read: it holds more than one public key",
-		"pub-key=cut.pub":                "the key pub-key=cut.pub cannot be read: the block \"PUBLIC KEY\" at line 5 has no end",
+		"pub-key=cut.pub":                "the key pub-key=cut.pub cannot be read: its block 2 is cut short or damaged",
 	} {
 		_, err := ParseTokens("jwt,sign-method=ES256,"+setting, 0, read)
 		if want == "" && err != nil || want != "" && (err == nil || !strings.Contains(err.Error(), want)) {

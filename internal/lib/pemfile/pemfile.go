@@ -1,12 +1,9 @@
-// Package pemfile reads files of certificates, keys and revocation lists. Unlike encoding/pem, it never skips a block.
+// Package pemfile reads files of certificates, keys and revocation lists, in PEM or DER.
 //
 // Invariants:
 //
-//	P1  Every block of a file is returned, or the error says which one cannot be read, and why. A block is never
-//	    skipped because it is malformed.
-//	P2  It accepts a byte-order mark, UTF-16, the line ends of any system, blanks around a line, text around the
-//	    blocks, and two blocks without a line end between them. It also accepts raw DER.
-//	P3  No error holds the content of a block: it may be a secret.
+//	P1  Every block of a file is returned, or the file is refused. So a damaged revocation list never vanishes.
+//	P2  No error holds the content of a block: it may be a secret.
 //
 // Use:
 //
@@ -16,50 +13,54 @@ package pemfile
 
 import (
 	"bytes"
+	"encoding/asn1"
 	"encoding/pem"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
-
-	"holdfast/internal/lib/charset"
 )
 
-// Kind is what a block holds.
+// Kind is what a block holds: the end of its label.
 type Kind string
 
 // The kinds that callers can request.
 const (
-	Certificate    Kind = "certificate"
-	RevocationList Kind = "revocation list"
-	PrivateKey     Kind = "private key"
-	PublicKey      Kind = "public key"
-
-	other Kind = "" // allowed in a file, but never requested
+	Certificate    Kind = "CERTIFICATE"
+	RevocationList Kind = "X509 CRL"
+	PrivateKey     Kind = "PRIVATE KEY"
+	PublicKey      Kind = "PUBLIC KEY"
 )
+
+// String returns the kind's name for messages.
+func (k Kind) String() string {
+	if k == RevocationList {
+		return "revocation list"
+	}
+	return strings.ToLower(string(k))
+}
+
+// allowed are the kinds that a file may hold. Any other label may be a mistyped one (P1).
+var allowed = []Kind{Certificate, RevocationList, PrivateKey, PublicKey, "PARAMETERS", "CERTIFICATE REQUEST"}
 
 // Block is one block of a file.
 type Block struct {
-	// Kind is what the label says.
-	Kind Kind
-	// DER is the content.
-	DER []byte
-	// Line is where the block begins, from 1; 0 if the file is DER.
-	Line int
+	pem.Block
 
-	label     string
-	encrypted bool
+	number int // from 1; 0 if the file is DER
 }
 
-// PEM returns the block in canonical PEM encoding.
-func (b Block) PEM() []byte { return pem.EncodeToMemory(&pem.Block{Type: b.label, Bytes: b.DER}) }
+func (b Block) is(k Kind) bool { return strings.HasSuffix(b.Type, string(k)) }
 
-// At adds the block's kind and line to err.
+// PEM returns the block in canonical PEM encoding.
+func (b Block) PEM() []byte { return pem.EncodeToMemory(&b.Block) }
+
+// At adds the block's label and place to err.
 func (b Block) At(err error) error {
-	if b.Line == 0 {
-		return fmt.Errorf("it is not PEM, and cannot be read as a %s in DER: %w", b.Kind, err)
+	if b.number == 0 {
+		return fmt.Errorf("it is not PEM, and cannot be read as %s in DER: %w", b.Type, err)
 	}
-	return fmt.Errorf("the %s at line %d cannot be read: %w", b.Kind, b.Line, err)
+	return fmt.Errorf("its block %d (%.32s) cannot be read: %w", b.number, b.Type, err)
 }
 
 // Blocks are those of one file, in their order.
@@ -67,78 +68,68 @@ type Blocks []Block
 
 // Of returns the blocks of one kind.
 func (b Blocks) Of(k Kind) Blocks {
-	return slices.DeleteFunc(slices.Clone(b), func(one Block) bool { return one.Kind != k })
+	return slices.DeleteFunc(slices.Clone(b), func(one Block) bool { return !one.is(k) })
 }
 
 // Read returns all blocks of a file, which must have at least one of the kind wanted. DER content is one block
 // of that kind. The error does not name the file.
 func Read(content []byte, wanted Kind) (Blocks, error) {
-	const sequence = 0x30 // with which certificates, keys and revocation lists begin in DER
-	if len(content) > 0 && content[0] == sequence && !bytes.Contains(content, []byte(beginMarker)) && !bytes.Contains(content, []byte(beginMarkerUTF16)) {
-		return Blocks{{Kind: wanted, DER: content, label: labels[wanted]}}, nil
+	if rest, err := asn1.Unmarshal(content, new([]asn1.RawValue)); err == nil && len(bytes.TrimSpace(rest)) == 0 {
+		return Blocks{{Block: pem.Block{Type: string(wanted), Bytes: content}}}, nil
 	}
-	text, err := decode(content)
-	if err != nil {
-		return nil, err
-	}
-	blocks, err := scan(text)
+	blocks, err := decode(plainLines(content))
 	if err != nil {
 		return nil, err
 	}
 	found := blocks.Of(wanted)
 	if len(found) == 0 {
-		return nil, fmt.Errorf("it holds no %s: there is no %q", wanted, beginMarker+labels[wanted]+dashes)
+		return nil, fmt.Errorf(`it holds no %s: there is no "-----BEGIN %s-----"`, wanted, string(wanted))
 	}
 	for _, b := range found {
-		if b.encrypted {
-			return nil, b.At(errors.New("it is encrypted, and Holdfast does not prompt for passwords; store it without one (openssl pkey -in FILE -out NEW)"))
+		if b.is("ENCRYPTED PRIVATE KEY") || b.Headers["DEK-Info"] != "" {
+			return nil, b.At(errors.New("it is encrypted, and Holdfast does not prompt for passwords; " +
+				"store it without one (openssl pkey -in FILE -out NEW)"))
 		}
 	}
 	return blocks, nil
 }
 
-// beginMarkerUTF16 is the beginning of a block in UTF-16, of either byte order.
-const beginMarkerUTF16 = "-\x00-\x00-\x00-\x00-\x00B\x00E\x00G\x00I\x00N\x00"
-
-// decode returns content as UTF-8 text with the line ends of Unix. UTF-16 is recognised by a BEGIN line in that
-// encoding, even without a byte-order mark.
-func decode(content []byte) ([]byte, error) {
-	if at := bytes.Index(content, []byte(beginMarkerUTF16)); at >= 0 {
-		if bytes.Contains(content, []byte(beginMarker)) {
-			return nil, errors.New("one part of it is UTF-16 and another is not, as when files are joined; save it again as UTF-8")
-		}
-		if content[0] < 0xFE { // there is no byte-order mark, so the place of the first dash tells the order
-			content = append([][]byte{{0xFF, 0xFE}, {0xFE, 0xFF}}[at%2], content...)
+// plainLines returns the lines of content without comments, blanks at their ends, and bytes that PEM never has. That
+// removes byte-order marks and the zeros of UTF-16, also from a file that was joined from differently saved ones.
+func plainLines(content []byte) (text []byte) {
+	content = slices.DeleteFunc(slices.Clone(content), func(c byte) bool { return c == 0 || c > '~' })
+	content = bytes.ReplaceAll(content, []byte("----------BEGIN"), []byte("-----\n-----BEGIN")) // no line end between
+	for line := range bytes.Lines(content) {
+		if line = bytes.TrimSpace(line); !bytes.HasPrefix(line, []byte("#")) {
+			text = append(append(text, line...), '\n')
 		}
 	}
-	text, err := charset.Decode(content)
-	if err != nil || bytes.IndexByte(text, '\r') < 0 {
-		return text, err
-	}
-	text = bytes.ReplaceAll(text, []byte("\r\n"), []byte("\n"))
-	return bytes.ReplaceAll(text, []byte("\r"), []byte("\n")), nil
+	return text
 }
 
-// labels are those of RFC 7468.
-var labels = map[Kind]string{Certificate: "CERTIFICATE", RevocationList: "X509 CRL", PrivateKey: "PRIVATE KEY", PublicKey: "PUBLIC KEY"}
-
-// kindOf returns the kind of a label, and the label that the standard library expects for it.
-func kindOf(label string) (k Kind, library string, err error) {
-	switch {
-	case label == "CERTIFICATE", label == "X509 CERTIFICATE", label == "X.509 CERTIFICATE":
-		return Certificate, labels[Certificate], nil
-	case label == "X509 CRL", label == "CRL":
-		return RevocationList, labels[RevocationList], nil
-	case strings.HasSuffix(label, "PRIVATE KEY"):
-		return PrivateKey, label, nil
-	case strings.HasSuffix(label, "PUBLIC KEY"):
-		return PublicKey, label, nil
-	case strings.HasSuffix(label, " PARAMETERS"), strings.HasSuffix(label, "CERTIFICATE REQUEST"):
-		return other, label, nil
-	case label == "TRUSTED CERTIFICATE":
-		return other, "", errors.New("it is in an OpenSSL-specific format; convert it (openssl x509 -in FILE -out NEW)")
-	case label == "PKCS7", label == "CMS":
-		return other, "", errors.New("it is a container; extract its certificates (openssl pkcs7 -print_certs -in FILE -out NEW)")
+// decode returns the blocks of text. pem.Decode skips a damaged block in silence, so decode looks at what it skips.
+func decode(text []byte) (blocks Blocks, err error) {
+	for {
+		one, rest := pem.Decode(text)
+		skipped := text
+		if one != nil {
+			skipped = text[:bytes.LastIndex(text[:len(text)-len(rest)], []byte("-----BEGIN "))]
+		}
+		for _, trace := range []string{"-----BEGIN ", "-----END ", string(RevocationList)} {
+			if bytes.Contains(skipped, []byte(trace)) {
+				return nil, fmt.Errorf("its block %d is cut short or damaged; copy it again", len(blocks)+1)
+			}
+		}
+		if one == nil {
+			return blocks, nil
+		}
+		b := Block{Block: *one, number: len(blocks) + 1}
+		if !slices.ContainsFunc(allowed, b.is) {
+			return nil, b.At(errors.New("that label is unknown; correct or convert the block, or remove it"))
+		}
+		if b.is(Certificate) {
+			b.Type = string(Certificate) // crypto/tls skips older labels, such as X509 CERTIFICATE
+		}
+		blocks, text = append(blocks, b), rest
 	}
-	return other, "", errors.New("that block type is unknown; correct it, or remove the block")
 }

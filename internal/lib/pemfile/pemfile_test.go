@@ -9,9 +9,10 @@ import (
 	"unicode/utf16"
 )
 
-// made returns DER that nobody needs to understand here: a sequence of so many bytes, of which no line is like another.
+// made returns DER that nobody needs to understand here: a sequence with a string of so many bytes, of which no line is
+// like another.
 func made(size int, first byte) []byte {
-	der := []byte{0x30, 0x82, byte(size >> 8), byte(size)}
+	der := []byte{0x30, 0x82, byte((size + 4) >> 8), byte(size + 4), 0x04, 0x82, byte(size >> 8), byte(size)}
 	for i := range size {
 		der = append(der, byte(i*7+i/64)^first)
 	}
@@ -33,7 +34,7 @@ func toUTF16(text string) string {
 	return b.String()
 }
 
-// TestRead: both blocks of a file are read, however it was saved (P1, P2).
+// TestRead: both blocks of a file are read, however it was saved (P1).
 func TestRead(t *testing.T) {
 	a, b := block("CERTIFICATE", one), block("CERTIFICATE", two)
 	indented := "    " + strings.ReplaceAll(strings.TrimSpace(a+b), "\n", "\n\t") + "\n"
@@ -51,19 +52,17 @@ func TestRead(t *testing.T) {
 		"a mark and an empty line":       "\uFEFF\n" + a + b,
 		"text around":                    "subject=CN = one\n" + a + "Bag Attributes\n    localKeyID: 01 \xE9\n---\n" + b + "the end",
 		"CR LF":                          strings.ReplaceAll(a+b, "\n", "\r\n"),
-		"CR alone":                       strings.ReplaceAll(a+b, "\n", "\r"),
 		"no line end between":            strings.TrimSpace(a) + b,
 		"no line end between nor after":  strings.TrimSpace(a) + strings.TrimSpace(b),
-		"a blank between":                strings.TrimSpace(a) + " " + b,
 		"blanks at the ends of lines":    strings.ReplaceAll(a+b, "\n", " \t\n"),
 		"indented":                       indented,
-		"on one line each":               strings.ReplaceAll(strings.TrimSpace(a), "\n", " ") + "\n" + strings.ReplaceAll(b, "\n", ""),
 		"empty lines":                    "\n\n" + a + "\n\n" + b + "\n",
 		"UTF-16":                         "\xFF\xFE" + toUTF16(a+b),
 		"UTF-16, big end first":          swap("\xFF\xFE" + toUTF16(a+b)),
 		"UTF-16 without a mark":          toUTF16(a + b),
 		"big end first without a mark":   swap(toUTF16("one\n" + a + b)),
 		"UTF-16 with CR LF":              "\xFF\xFE" + toUTF16(strings.ReplaceAll(a+b, "\n", "\r\n")),
+		"in two encodings":               a + toUTF16(b),
 		"an older label":                 strings.ReplaceAll(a, "CERTIFICATE", "X509 CERTIFICATE") + b,
 		"a comment that shows a marker":  "# paste from -----BEGIN CERTIFICATE----- to the end\n" + a + b,
 		"a block that is commented out":  "# " + strings.ReplaceAll(strings.TrimSpace(a), "\n", "\n# ") + "\n" + a + b,
@@ -80,58 +79,49 @@ func TestRead(t *testing.T) {
 			continue
 		}
 		found := blocks.Of(Certificate)
-		if len(found) != 2 || !bytes.Equal(found[0].DER, one) || !bytes.Equal(found[1].DER, two) {
+		if len(found) != 2 || !bytes.Equal(found[0].Bytes, one) || !bytes.Equal(found[1].Bytes, two) {
 			t.Errorf("%s: %d certificates are read, or others", name, len(found))
 		}
 	}
-	if blocks, err := Read(one, RevocationList); err != nil || len(blocks) != 1 || !bytes.Equal(blocks[0].DER, one) || blocks[0].Kind != RevocationList {
+	if blocks, err := Read(one, RevocationList); err != nil || len(blocks) != 1 || !bytes.Equal(blocks[0].Bytes, one) || !blocks[0].is(RevocationList) {
 		t.Errorf("DER: %v, %v", blocks, err)
-	}
-	if blocks, err := Read([]byte(a+"\n"+b), Certificate); err != nil || blocks[1].Line != 2+strings.Count(a, "\n") {
-		t.Errorf("the second block begins elsewhere: %v, %v", blocks[1].Line, err)
 	}
 }
 
-// TestRefused: a file of which a part cannot be read is refused, with the place, and without what may be a secret (P1, P3).
+// TestRefused: a file of which a part cannot be read is refused, without what may be a secret (P1, P2).
 func TestRefused(t *testing.T) {
-	a, b := block("PRIVATE KEY", one), block("PRIVATE KEY", two)
-	content := strings.Split(b, "\n")[1]
-	last := 2 + strings.Count(a, "\n") // the first line of b's content
-	for name, c := range map[string]struct{ file, want string }{
-		"empty":                     {"", `it holds no private key: there is no "-----BEGIN PRIVATE KEY-----"`},
-		"another kind alone":        {block("CERTIFICATE", one), "it holds no private key"},
-		"cut in the last line":      {a + b[:len(b)-20], `is not "-----END PRIVATE KEY-----"`},
-		"cut in the content":        {a + b[:200], "has no end"},
-		"cut in the first line":     {a + b[:20], "begins a block, but is cut short or mistyped"},
-		"two ends that differ":      {a + strings.Replace(b, "END PRIVATE", "END PUBLIC", 1), `is not "-----END PRIVATE KEY-----"`},
-		"a mistyped beginning":      {a + strings.Replace(b, "-----BEGIN", "----BEGIN", 1), "looks like the content of a block"},
-		"other dashes":              {a + strings.ReplaceAll(b, "-----", "—–"), "looks like the content of a block"},
-		"an end alone":              {a + b[strings.Index(b, "-----END"):], "ends a block whose first line is missing"},
-		"text before the beginning": {a + "key: " + b, "looks like the content of a block"},
-		"an unknown label":          {a + strings.ReplaceAll(b, "PRIVATE KEY", "PRIVATE KYE"), `the block "PRIVATE KYE" at line`},
-		"a strange character":       {a + strings.Replace(b, content, content[:30]+"\u00A0"+content[30:], 1), `holds '\u00a0', which is not base64`},
-		"line ends written out":     {strings.ReplaceAll(a, "\n", `\n`), `holds '\\', which is not base64`},
-		"a part missing":            {a + strings.Replace(b, content, content[:30], 1), "a part of it is missing"},
-		"encrypted":                 {block("ENCRYPTED PRIVATE KEY", one), "it is encrypted"},
-		"encrypted as of old":       {strings.Replace(a, "-----\n", "-----\nProc-Type: 4,ENCRYPTED\nDEK-Info: AES-256-CBC,00\n\n", 1), "it is encrypted"},
-		"in two encodings":          {a + toUTF16(b), "one part of it is UTF-16 and another is not"},
-		"UTF-16 that is cut":        {"\xFF\xFE" + toUTF16(a) + "-", "ends within a character"},
-		"a key without dashes":      {strings.Replace(a, "KEY-----\n", "KEY ", 1), "cut short or mistyped"},
-		"a container":               {block("PKCS7", one), "openssl pkcs7"},
-		"base64 alone":              {base64.StdEncoding.EncodeToString(one), "looks like the content of a block"},
-	} {
-		_, err := Read([]byte(c.file), PrivateKey)
-		if err == nil || !strings.Contains(err.Error(), c.want) {
-			t.Errorf("%s: %v\n\twant %q", name, err, c.want)
-			continue
-		}
-		if strings.Contains(err.Error(), content[:12]) || strings.Contains(err.Error(), strings.Split(a, "\n")[1][:12]) {
-			t.Errorf("%s: the error holds the key: %v", name, err)
+	const damaged = "cut short or damaged"
+	for _, kind := range []Kind{PrivateKey, RevocationList} {
+		a, b := block(string(kind), one), block(string(kind), two)
+		content := strings.Split(b, "\n")[1]
+		for name, c := range map[string]struct{ file, want string }{
+			"empty":                     {"", "it holds no"},
+			"another kind alone":        {block("CERTIFICATE", one), "it holds no"},
+			"base64 alone":              {base64.StdEncoding.EncodeToString(one), "it holds no"},
+			"two in DER":                {string(one) + string(two), "it holds no"},
+			"cut in the last line":      {a + b[:len(b)-12], damaged},
+			"cut in the content":        {a + b[:200], damaged},
+			"cut, and another follows":  {b[:200] + "\n" + a, damaged},
+			"cut in the first line":     {a + b[:14], damaged},
+			"two ends that differ":      {a + strings.Replace(b, "END ", "END X", 1), damaged},
+			"a mistyped beginning":      {a + strings.Replace(b, "-----BEGIN", "----BEGIN", 1), damaged},
+			"an end alone":              {a + b[strings.Index(b, "-----END"):], damaged},
+			"text before the beginning": {a + "key: " + b, damaged},
+			"line ends written out":     {strings.ReplaceAll(a, "\n", `\n`), damaged},
+			"a part missing":            {a + strings.Replace(b, content, content[:30], 1), damaged},
+			"other dashes":              {a + strings.ReplaceAll(block("X509 CRL", two), "-----", "—–"), damaged},
+			"an unknown label":          {a + block("X509 CLR", two), "its block 2 (X509 CLR)"},
+			"encrypted as of old":       {strings.Replace(a, "-----\n", "-----\nDEK-Info: AES-256-CBC,00\n\n", 1), "encrypted"},
+		} {
+			_, err := Read([]byte(c.file), kind)
+			if err == nil || !strings.Contains(err.Error(), c.want) || strings.Contains(err.Error(), content[:12]) {
+				t.Errorf("%s, %s: %v\n\twant %q", kind, name, err, c.want)
+			}
 		}
 	}
-	_, err := Read([]byte(a+strings.Replace(b, content, "!"+content, 1)), PrivateKey)
-	if want := "line " + string(rune('0'+last/10)) + string(rune('0'+last%10)) + " holds '!'"; err == nil || !strings.Contains(err.Error(), want) {
-		t.Errorf("%v, want %q", err, want)
+	_, err := Read([]byte(block("ENCRYPTED PRIVATE KEY", one)), PrivateKey)
+	if err == nil || !strings.Contains(err.Error(), "it is encrypted") {
+		t.Errorf("an encrypted key: %v", err)
 	}
 }
 
@@ -155,7 +145,7 @@ func FuzzRead(f *testing.F) {
 			if b, rest = pem.Decode(rest); b == nil {
 				return
 			}
-			for len(found) > 0 && !bytes.Equal(found[0].DER, b.Bytes) {
+			for len(found) > 0 && !bytes.Equal(found[0].Bytes, b.Bytes) {
 				found = found[1:]
 			}
 			if len(found) == 0 {

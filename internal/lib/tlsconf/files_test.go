@@ -82,8 +82,7 @@ func TestAuthoritiesAreReadWhole(t *testing.T) {
 		}
 	}
 	f.write("ca.crt", append(first.PEM, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: []byte{0x30, 0}})...))
-	line := 1 + strings.Count(string(first.PEM), "\n")
-	if _, err := New(o); err == nil || !strings.Contains(err.Error(), fmt.Sprintf("ca.crt: the certificate at line %d cannot be read", line)) {
+	if _, err := New(o); err == nil || !strings.Contains(err.Error(), "ca.crt: its block 2 (CERTIFICATE) cannot be read") {
 		t.Errorf("a file with a certificate that cannot be read: %v", err)
 	}
 	// DER is accepted too, because Windows exports it.

@@ -102,7 +102,7 @@ func readCertificates(content []byte) (certificates []*x509.Certificate, blocks 
 		return nil, blocks, err
 	}
 	for _, b := range blocks.Of(pemfile.Certificate) {
-		c, err := x509.ParseCertificate(b.DER)
+		c, err := x509.ParseCertificate(b.Bytes)
 		if err != nil {
 			return nil, blocks, b.At(err)
 		}

@@ -24,7 +24,7 @@ func (r revoked) read(content []byte) error {
 // add adds the serial numbers from the revocation lists among blocks.
 func (r revoked) add(blocks pemfile.Blocks) error {
 	for _, b := range blocks.Of(pemfile.RevocationList) {
-		list, err := x509.ParseRevocationList(b.DER)
+		list, err := x509.ParseRevocationList(b.Bytes)
 		if err != nil {
 			return b.At(err)
 		}

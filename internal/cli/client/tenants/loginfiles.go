@@ -169,7 +169,7 @@ func (l *loginFiles) checkHasNewCA(s *session) error {
 func (l *loginFiles) hasCAOf(secret string) bool {
 	blocks, _ := pemfile.Read(l.cluster.CA, pemfile.Certificate) // tlsconf has checked it
 	for _, block := range blocks {
-		if c, err := x509.ParseCertificate(block.DER); err == nil && strings.HasSuffix(c.Subject.CommonName, secret) {
+		if c, err := x509.ParseCertificate(block.Bytes); err == nil && strings.HasSuffix(c.Subject.CommonName, secret) {
 			return true
 		}
 	}
