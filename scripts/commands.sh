@@ -56,12 +56,6 @@ race_test() {
 	return "$code"
 }
 
-# with_cgo_binary runs a command whose tests start a binary with cgo, which users can ask for.
-with_cgo_binary() {
-	CGO_ENABLED=1 scripts/build.sh bin/test/holdfast-cgo
-	HOLDFAST_BINARY=$PWD/bin/test/holdfast-cgo "$@"
-}
-
 # with_h2spec runs a command with h2spec on the PATH.
 with_h2spec() {
 	local program

@@ -10,17 +10,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// replacedVariable marks a process that has replaced itself, so that it does so only once. The C
-// library reads tunablesVariable when a process starts.
-const (
-	replacedVariable = "_HOLDFAST_REPLACED"
-	tunablesVariable = "GLIBC_TUNABLES"
-)
+// replacedVariable marks a process that has replaced itself, so that it does so only once.
+const replacedVariable = "_HOLDFAST_REPLACED"
 
-// reexec replaces the process by the same program to apply settings that only take effect at the start of a process.
-// The process id, the arguments and the standard files stay the same. If this fails, the process continues without the
-// settings, which costs processor time or memory. It also continues without them if its configuration file can be read
-// only once, such as a pipe. configuration is the name of that file, or "".
+// reexec replaces the process by the same program to apply the timer slack. The process id, the arguments and the
+// standard files stay the same. If this fails, the process continues without the slack, which costs processor time. So
+// it does if its configuration file can be read only once, such as a pipe. configuration is the name of that file, or "".
 //
 // slack is the timer slack: the kernel may wake sleeping threads this much later. It is meant for sysmon, the
 // monitoring thread of the Go runtime. Under load, sysmon wakes every 20 µs to look for blocked system calls, which
@@ -30,15 +25,9 @@ const (
 //
 // main calls it on the first thread of the process. Only that one has the signal that the parent process
 // wants this one to get at its death (PR_SET_PDEATHSIG), and the thread that calls Exec is the one that stays.
-//
-// tunables are settings of the C library, see mallocTunables. They are skipped if the environment
-// already has settings for the library.
-func reexec(slack time.Duration, tunables, configuration string) {
-	if with, replaced := os.LookupEnv(replacedVariable); replaced {
+func reexec(slack time.Duration, configuration string) {
+	if _, replaced := os.LookupEnv(replacedVariable); replaced {
 		_ = os.Unsetenv(replacedVariable)
-		if with != "" {
-			_ = os.Unsetenv(tunablesVariable)
-		}
 		return
 	}
 	if info, err := os.Stat(configuration); configuration != "" && (err != nil || !info.Mode().IsRegular()) {
@@ -47,12 +36,7 @@ func reexec(slack time.Duration, tunables, configuration string) {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	before, err := unix.PrctlRetInt(unix.PR_GET_TIMERSLACK, 0, 0, 0, 0)
-	relaxed := err == nil && time.Duration(before) < slack && runtime.GOMAXPROCS(0) > 1
-	environment := append(os.Environ(), replacedVariable+"=")
-	if _, taken := os.LookupEnv(tunablesVariable); tunables != "" && !taken {
-		environment[len(environment)-1] += tunables
-		environment = append(environment, tunablesVariable+"="+tunables)
-	} else if !relaxed {
+	if err != nil || time.Duration(before) >= slack || runtime.GOMAXPROCS(0) == 1 {
 		return
 	}
 	var files syscall.Rlimit
@@ -60,13 +44,9 @@ func reexec(slack time.Duration, tunables, configuration string) {
 	if err != nil || syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files) != nil {
 		return
 	}
-	if relaxed {
-		_ = unix.Prctl(unix.PR_SET_TIMERSLACK, uintptr(slack), 0, 0, 0)
-	}
-	_ = syscall.Exec(program, os.Args, environment) // only returns if it has failed
-	if relaxed {
-		_ = unix.Prctl(unix.PR_SET_TIMERSLACK, uintptr(before), 0, 0, 0)
-	}
+	_ = unix.Prctl(unix.PR_SET_TIMERSLACK, uintptr(slack), 0, 0, 0)
+	_ = syscall.Exec(program, os.Args, append(os.Environ(), replacedVariable+"=")) // only returns if it has failed
+	_ = unix.Prctl(unix.PR_SET_TIMERSLACK, uintptr(before), 0, 0, 0)
 	_ = syscall.Setrlimit(syscall.RLIMIT_NOFILE, &files) // Exec has undone the runtime's increase of this limit
 }
 

@@ -4,5 +4,5 @@ package main
 
 import "time"
 
-// reexec does nothing, because its settings only exist on Linux.
-func reexec(time.Duration, string, string) {}
+// reexec does nothing, because the timer slack only exists on Linux.
+func reexec(time.Duration, string) {}

@@ -16,13 +16,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TestBeginAgain checks that all threads of a replaced process have the timer slack, that the C
-// library uses huge pages, and that child processes inherit neither variable. The process must keep
+// TestBeginAgain checks that all threads of a replaced process have the timer slack, and that
+// child processes do not inherit the mark. The process must keep
 // the name by which it was called. The test runs itself in another process.
 func TestBeginAgain(t *testing.T) {
 	const slack = 3 * time.Millisecond
 	if os.Getenv("TEST_RELAX") != "" {
-		reexec(slack, hugeTunable, "")
+		reexec(slack, "")
 		now := make(chan int)
 		go func() {
 			ns, err := unix.PrctlRetInt(unix.PR_GET_TIMERSLACK, 0, 0, 0, 0)
@@ -34,13 +34,8 @@ func TestBeginAgain(t *testing.T) {
 		if ns := <-now; time.Duration(ns) != slack {
 			t.Errorf("the slack is %d ns, not %v", ns, slack)
 		}
-		if first, err := os.ReadFile("/proc/self/environ"); err != nil || !strings.Contains(string(first), "\x00"+tunablesVariable+"="+hugeTunable+"\x00") {
-			t.Errorf("the process began without huge pages: %q, %v", first, err)
-		}
-		for _, name := range []string{replacedVariable, tunablesVariable} {
-			if left, ok := os.LookupEnv(name); ok {
-				t.Errorf("%s is still in the environment: %q", name, left)
-			}
+		if left, ok := os.LookupEnv(replacedVariable); ok {
+			t.Errorf("%s is still in the environment: %q", replacedVariable, left)
 		}
 		if name, err := os.ReadFile("/proc/self/comm"); err != nil || string(name) != "another\n" {
 			t.Errorf("the system calls the process %q, %v", name, err)
@@ -79,23 +74,7 @@ func TestSingleProcessor(t *testing.T) {
 	if _, replaced := os.LookupEnv(replacedVariable); replaced {
 		t.Error("the process has replaced itself")
 	}
-	reexec(3*time.Millisecond, "", "")
-	t.Log("went on")
-}
-
-// TestOwnTunables checks that existing settings of the C library are neither overwritten nor
-// removed.
-func TestOwnTunables(t *testing.T) {
-	const own = "glibc.malloc.arena_max=2"
-	if os.Getenv("TEST_RELAX") == "" {
-		t.Setenv(tunablesVariable, own)
-		again(t, exec.Command(os.Args[0], "-test.run=TestOwnTunables", "-test.v"), 2, "went on")
-		return
-	}
-	reexec(3*time.Millisecond, hugeTunable, "")
-	if has := os.Getenv(tunablesVariable); has != own {
-		t.Errorf("%s is %q", tunablesVariable, has)
-	}
+	reexec(3*time.Millisecond, "")
 	t.Log("went on")
 }
 
@@ -111,7 +90,7 @@ func TestCannotBeginAgain(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Setenv("TEST_LONG", strings.Repeat("x", 1<<20)) // exceeds the system's limit for arguments and environment
-	reexec(3*time.Millisecond, "", "")
+	reexec(3*time.Millisecond, "")
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &after); err != nil || after != before {
 		t.Errorf("the limit of open files was %v and is %v, %v", before, after, err)
 	}
@@ -131,6 +110,6 @@ func TestSettingsFromPipe(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	reexec(3*time.Millisecond, "", "/dev/stdin")
+	reexec(3*time.Millisecond, "/dev/stdin")
 	t.Logf("has read %s", settings)
 }

@@ -63,7 +63,7 @@ func serve(program string, args []string) int {
 		return exitOK
 	}
 	c.FitMemory(memlimit.Limit())
-	reexec(c.TimerSlack, mallocTunables(&c, builtWithCgo()), c.ConfigFile)
+	reexec(c.TimerSlack, c.ConfigFile)
 	runtime.UnlockOSThread() // which init has locked
 	cmdline.IgnoreBrokenPipe()
 	console := c.Console(terminal.IsTerminal(os.Stderr))

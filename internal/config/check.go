@@ -50,10 +50,8 @@ func (c *Config) complete() (warnings []Warning) {
 		}
 	}
 	c.LogOutputs = slices.Compact(c.LogOutputs)
-	for _, name := range []string{"timer-slack", "huge-pages"} {
-		if runtime.GOOS != "linux" && c.given(name) {
-			warnings = append(warnings, Warning("--"+name+" is ignored: it works only on Linux."))
-		}
+	if runtime.GOOS != "linux" && c.given("timer-slack") {
+		warnings = append(warnings, "--timer-slack is ignored: it works only on Linux.")
 	}
 	warnings = append(warnings, c.securityWarnings()...)
 	warnings = append(warnings, c.peerListWarnings()...)

@@ -282,9 +282,6 @@ type Config struct {
 	// TimerSlack is how much later the system may wake sleeping threads. 0 keeps the system's
 	// value. It is a setting of the process too.
 	TimerSlack time.Duration
-	// HugePages puts the buffers of the storage engine into huge pages. This requires a binary that
-	// was built with cgo. It is a setting of the process too.
-	HugePages bool
 	// AnswerBudgetBytes is the maximum size of all large answers that are being created at the same time.
 	AnswerBudgetBytes int64
 	// MaxConnections is the maximum number of connections to each client port. 0 derives it from the limit of open

@@ -54,11 +54,6 @@ func (c *Config) holdfastSettings() []Setting {
 		// 10 ms would save twice as much processor time, but increases the p99 of puts at a steady rate by half.
 		duration(&c.TimerSlack, "timer-slack", "5ms").lasting(0, 10*time.Millisecond).
 			help("The timer slack: how late the operating system may wake the threads of the process. A larger value saves CPU time. While a compaction deletes, it is at most 0.2 ms. 0 leaves the system's own value, and so does a system whose value is larger. To set it, the program restarts itself once, with the same process id. Only on Linux with more than one CPU."),
-		boolean(&c.HugePages, "huge-pages", "true").
-			help("Put the buffers of the storage engine into huge pages, which saves CPU time. To do that, the "+
-				"program restarts itself once, with the same process id. GLIBC_TUNABLES in the environment takes"+
-				" precedence. It does nothing in the binaries of a release, which are built without cgo. It "+
-				"needs a build with cgo, on Linux with glibc 2.35 or later."),
 		size(&c.AnswerBudgetBytes, "answer-budget-bytes", "256MiB").between(mib, 1<<46).
 			help("Memory for all large responses that are built whole, until their clients have read them: sorted ranges, responses to writes, and all responses with gzip or --grpc-server=grpc-go. Further ones wait. One that is larger than the budget is refused. Ranges in key order are sent piece by piece, and may be larger."),
 		size(&c.WatchCacheBytes, "watch-cache-bytes", "16MiB").between(kib, 1<<46).
