@@ -101,7 +101,7 @@ The keys are the names of the flags:
   no.
 - Numbers and bools are read as in YAML: ` + "`1_000` is 1000, and `no`" + ` is false.
 - A duration is written ` + "`5s`" + `. A bare number is in nanoseconds, as in etcd.
-- The file is UTF-8 or UTF-16, with any line endings, and has at most 4 MiB.
+- The file is UTF-8, or UTF-16 with a byte-order mark. It may have any line endings, and at most 4 MiB.
 `)
 	for _, section := range Sections() {
 		fmt.Fprintf(&b, "\n## %s\n", section)

@@ -2,6 +2,7 @@ package config
 
 import (
 	"strings"
+	"unicode"
 	"unicode/utf8"
 
 	"holdfast/internal/lib/charset"
@@ -17,30 +18,18 @@ func decodeText(content []byte) (string, error) {
 	if len(content) > maxFileBytes {
 		return "", fileError(0, "the file has %d bytes, but may have %d: is it the right one?", len(content), maxFileBytes)
 	}
-	text, err := charset.DecodeDocument(content)
-	if err != nil {
-		return "", fileError(0, "the file is UTF-16, but ends in the middle of a character: save it again, best as UTF-8")
-	}
-	return string(text), checkCharacters(string(text))
+	text := string(charset.Decode(content))
+	return text, checkCharacters(text)
 }
 
-// checkCharacters refuses characters that YAML does not allow. The error names the line.
+// checkCharacters refuses characters that YAML does not allow. Unlike the parser's error, it names the line.
 func checkCharacters(text string) error {
-	line := 1
-	for i, r := range text {
-		switch {
-		case r == '\n':
-			line++
-		case r == utf8.RuneError:
-			return fileError(line, "there is a character that is not UTF-8; the file may have been saved in a code page such as Windows-1252: save it as UTF-8")
-		case r == '\t' || r == '\r' && strings.HasPrefix(text[i+1:], "\n"):
-		case r == '\r':
-			line++
-		case r == '\uFEFF':
-			return fileError(line, "there is a byte-order mark in the middle of the file, as if two files had been joined: remove it")
-		case r < ' ' || r >= 0x7F && r < 0xA0 && r != 0x85 || r == 0xFFFE || r == 0xFFFF:
-			return fileError(line, "there is the control character %U, which YAML does not allow: remove it", r)
-		}
+	at := strings.IndexFunc(text, func(r rune) bool {
+		return r == utf8.RuneError || r == '\uFEFF' || unicode.IsControl(r) && !strings.ContainsRune("\t\r\n\u0085", r)
+	})
+	if at < 0 {
+		return nil
 	}
-	return nil
+	return fileError(1+strings.Count(text[:at], "\n"),
+		"there is a control character, or one that is not UTF-8: remove it, or save the file as UTF-8")
 }

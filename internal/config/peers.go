@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"holdfast/internal/lib/charset"
 )
 
 // Limits of the list of --peers and --peers-file.
@@ -51,7 +53,7 @@ func ParsePeers(text string) ([]Peer, error) {
 }
 
 func decodePeers(text string) (peers []Peer, complaint string) {
-	for line := range strings.Lines(strings.ReplaceAll(strings.TrimPrefix(text, "\ufeff"), "\r", "\n")) {
+	for line := range strings.Lines(strings.ReplaceAll(string(charset.Decode([]byte(text))), "\r", "\n")) {
 		line, _, _ = strings.Cut(line, "#")
 		for _, item := range splitList(line) {
 			p, complaint := decodePeer(item)

@@ -94,7 +94,6 @@ func TestFileEncodings(t *testing.T) {
 	for title, content := range map[string]string{
 		"UTF-8": text, "UTF-8 with a mark": "\uFEFF" + text, "line ends of old Macs": strings.ReplaceAll(text, "\r\n", "\r"),
 		"UTF-16LE": encode(binary.LittleEndian, "\uFEFF"+text), "UTF-16BE": encode(binary.BigEndian, "\uFEFF"+text),
-		"UTF-16LE without a mark": encode(binary.LittleEndian, text), "UTF-16BE without a mark": encode(binary.BigEndian, text),
 	} {
 		c, warnings, err := Parse("holdfast", []string{"--config-file=c.yml"}, nil, file(content))
 		if err != nil || c.Name != "010" || c.InitialClusterToken != "日本😀" || c.DataDir != "x y" || len(warnings) != 0 {
@@ -102,19 +101,23 @@ func TestFileEncodings(t *testing.T) {
 		}
 	}
 	for content, want := range map[string]string{
-		"name: a\r\ndata-dir: caf\xe9\r\n":           "line 2: there is a character that is not UTF-8",
-		"name: a\n\uFEFFdata-dir: b\n":               "line 2: there is a byte-order mark in the middle",
-		"name: a\ndata-dir: b\x1a":                   "line 2: there is the control character U+001A",
-		"\xff\xfen\x00a":                             "ends in the middle of a character",
+		"name: a\r\ndata-dir: caf\xe9\r\n":           "line 2: there is a control character, or one that is not UTF-8",
+		"name: a\n\uFEFFdata-dir: b\n":               "line 2: there is a control character",
+		"name: a\ndata-dir: b\x1a":                   "line 2: there is a control character",
+		"\xff\xfen\x00a":                             "save the file as UTF-8",
+		encode(binary.LittleEndian, text):            "save the file as UTF-8",
 		strings.Repeat("# a long file\n", 300_000):   "is it the right one?",
 		"a: &a [0,0,0,0,0,0,0,0,0,0]\n" + bomb(4):    "too many",
 		strings.Repeat("[", 500) + "\n":              "not understood",
-		"name: a\n--- \nname: b\n--- [\n" + "\x00\n": "U+0000",
+		"name: a\n--- \nname: b\n--- [\n" + "\x00\n": "line 5: there is a control character",
 	} {
 		_, _, err := Parse("holdfast", []string{"--config-file=c.yml"}, nil, file(content))
 		if !errors.Is(err, ErrFile) || !strings.Contains(err.Error(), want) {
 			t.Errorf("%.60q: %.300v\n\twant %q", content, err, want)
 		}
+	}
+	if peers, err := ParsePeers(encode(binary.LittleEndian, "\uFEFFa\r\nb\r\n")); err != nil || len(peers) != 2 {
+		t.Errorf("a list of peers in UTF-16: %v, %v", peers, err)
 	}
 	if _, warnings := mustParse(t, "holdfast", []string{"--config-file=c.yml"}, nil, file("name: a\n---\nname: b\n")); !strings.Contains(fmt.Sprint(warnings), "several documents") {
 		t.Errorf("a second document is passed over in silence: %q", warnings)

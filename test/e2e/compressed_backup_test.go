@@ -60,7 +60,7 @@ func TestPackedBackupsIntegration(t *testing.T) {
 	if err := os.Remove(b.file("000003-changes.backup")); err != nil {
 		t.Fatal(err)
 	}
-	b.run(0, "xz -dk", "backup", "verify", b.dir) // the unreadable file is skipped, and there are newer backups
+	b.run(0, "unpack it first", "backup", "verify", b.dir) // the unreadable file is skipped, and there are newer backups
 
 	archive := filepath.Join(dir, "backups.tar")
 	if err := os.WriteFile(archive, append(make([]byte, 257), "ustar\x0000"...), 0o600); err != nil {
@@ -68,7 +68,7 @@ func TestPackedBackupsIntegration(t *testing.T) {
 	}
 	gzipFile(t, archive)
 	for _, command := range [][]string{{"restore"}, {"snapshot", "restore"}, {"snapshot", "status"}, {"import"}, {"backup", "list"}} {
-		b.run(1, "it is a tar archive, packed by gzip: unpack it first, with \"tar -xf "+archive+".gz\"", append(command, archive+".gz")...)
+		b.run(1, "unpack it first", append(command, archive+".gz")...)
 	}
 	b.run(1, "\"holdfast restore\" reads it", "snapshot", "restore", b.file("000002-changes.backup"), "--data-dir", filepath.Join(made, "x"))
 }

@@ -65,17 +65,8 @@ func listBackups(path string) ([]backup.Chain, error) {
 	if info, err := os.Stat(path); err != nil || info.IsDir() {
 		return backup.List(vfs.Default, path)
 	}
-	file, err := os.Open(path)
-	if err != nil {
-		return nil, err
-	}
-	defer func() { _ = file.Close() }()
-	r, err := decompress.NewReader(file, path)
-	if err != nil {
-		return nil, fmt.Errorf("%s is a file, but must be a directory of backups: %w", path, err)
-	}
-	r.Close()
-	return nil, fmt.Errorf("%s is a file, but must be a directory of backups: specify the directory that holds it; \"snapshot status\" and \"snapshot restore\" read snapshots", path)
+	return nil, fmt.Errorf("%s is a file, but must be a directory of backups: specify the directory that holds it, "+
+		"or unpack it first; \"snapshot status\" and \"snapshot restore\" read snapshots", path)
 }
 
 // showBackups lists the backups in dir. With verify it reads them completely. It fails if one cannot be restored.

@@ -134,8 +134,7 @@ func rotateKeyFile(path string) (crypt.FileKey, error) {
 		if err != nil {
 			return nil, err
 		}
-		content, err = charset.Decode(content)
-		return append(keyEntry(key), content...), err
+		return append(keyEntry(key), charset.Decode(content)...), nil
 	})
 }
 

@@ -115,12 +115,12 @@ func TestReadCompressed(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, file := range []string{text, packed.String()} {
-		if f, err := Read(strings.NewReader(file), "f"); err != nil || !strings.HasSuffix(f.Values["/a"], "mustard") {
+		if f, err := Read(strings.NewReader(file)); err != nil || !strings.HasSuffix(f.Values["/a"], "mustard") {
 			t.Errorf("got %+v, %v", f, err)
 		}
 	}
-	for file, want := range map[string]string{packed.String()[:packed.Len()-3]: "to the end", "BZh9": "bzip2 -dk f"} {
-		if _, err := Read(strings.NewReader(file), "f"); err == nil || !strings.Contains(err.Error(), want) {
+	for file, want := range map[string]string{packed.String()[:packed.Len()-3]: "to the end", "BZh9\x8c": "unpack it first"} {
+		if _, err := Read(strings.NewReader(file)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %s", err, want)
 		}
 	}

@@ -69,9 +69,9 @@ func ReadText(path string, limit int64) ([]byte, error) {
 	return ReadAllText(file, limit)
 }
 
-// Read reads and parses a file for load, which gzip or zstd may have compressed. name is used only in errors.
-func Read(file io.Reader, name string) (*File, error) {
-	unpacked, err := decompress.NewReader(file, name)
+// Read reads and parses a file for load, which gzip or zstd may have compressed.
+func Read(file io.Reader) (*File, error) {
+	unpacked, err := decompress.NewReader(file)
 	if err != nil {
 		return nil, err
 	}
@@ -92,7 +92,7 @@ func ReadAllText(r io.Reader, limit int64) ([]byte, error) {
 	case int64(len(text)) > limit:
 		return nil, fmt.Errorf("it is larger than %d MiB", limit>>20)
 	case !utf8.Valid(text):
-		return nil, errors.New("it is not UTF-8 or UTF-16: save it as UTF-8")
+		return nil, fmt.Errorf("it is not UTF-8 or UTF-16: save it as UTF-8; %w", decompress.ErrFormat)
 	}
 	return text, nil
 }

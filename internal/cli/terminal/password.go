@@ -1,6 +1,7 @@
 package terminal
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -10,6 +11,8 @@ import (
 	"syscall"
 
 	"golang.org/x/term"
+
+	"holdfast/internal/lib/charset"
 )
 
 // ErrNoPassword means that the standard input has ended.
@@ -45,25 +48,31 @@ func AskSecret(stdin io.Reader, stderr io.Writer, prompt string) (string, error)
 	}
 }
 
-// readSecret reads one line. It does not read further, so that the next prompt gets the next line.
+// readSecret prints the prompt, and reads one line.
 func readSecret(stdin io.Reader, stderr io.Writer, prompt string) (string, error) {
 	fmt.Fprint(stderr, prompt)
 	defer fmt.Fprintln(stderr)
+	return ReadPasswordLine(stdin)
+}
+
+// ReadPasswordLine reads one line. It reads no byte further, because the rest is for the next prompt or the command.
+func ReadPasswordLine(stdin io.Reader) (string, error) {
 	var line []byte
-	for {
+	for !bytes.HasSuffix(line, []byte("\n")) && len(line) <= charset.MaxPasswordBytes {
 		var b [1]byte
-		n, err := stdin.Read(b[:])
-		switch {
-		case n == 1 && b[0] == '\n':
-			return strings.TrimSuffix(string(line), "\r"), nil
-		case n == 1:
-			line = append(line, b[0])
-		case errors.Is(err, io.EOF) && len(line) > 0:
-			return string(line), nil
-		case errors.Is(err, io.EOF):
+		_, err := io.ReadFull(stdin, b[:])
+		if errors.Is(err, io.EOF) && len(line) > 0 {
+			break
+		} else if errors.Is(err, io.EOF) {
 			return "", ErrNoPassword
-		case err != nil:
+		} else if err != nil {
 			return "", fmt.Errorf("read the password: %w", err)
 		}
+		line = append(line, b[0])
 	}
+	password, err := charset.ReadPassword(bytes.NewReader(bytes.TrimSuffix(line, []byte("\n"))))
+	if err == nil && strings.Contains(password, "\x00") { // only the first line of UTF-16 has the mark
+		return "", errors.New("the password has a zero byte: give the input as UTF-8")
+	}
+	return password, err
 }

@@ -4,10 +4,13 @@ package terminal
 
 import (
 	"fmt"
+	"io"
 	"os"
 
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
+
+	"holdfast/internal/lib/charset"
 )
 
 // PrintIfInteractive prints what a command is waiting for, so that a user at a terminal does not think that it hangs.
@@ -20,6 +23,14 @@ func PrintIfInteractive(cmd *cobra.Command, format string, args ...any) {
 // IsInteractive reports whether a user runs the command at a terminal, and not under the name of one of etcd's tools.
 func IsInteractive(cmd *cobra.Command) bool {
 	return IsHoldfast(cmd) && IsTerminal(cmd.InOrStdin()) && IsTerminal(cmd.ErrOrStderr())
+}
+
+// Text returns a reader of a standard input that has only text. A file or a pipe may begin with a byte-order mark.
+func Text(stdin io.Reader) io.Reader {
+	if IsTerminal(stdin) {
+		return stdin
+	}
+	return charset.NewReader(stdin)
 }
 
 // IsTerminal reports whether a stream is a terminal.

@@ -174,9 +174,7 @@ func readText(path string) (string, error) {
 	if len(content) > maxFileBytes {
 		return "", fmt.Errorf("%s is larger than 1 MiB", path)
 	}
-	if content, err = charset.Decode(content); err != nil {
-		return "", fmt.Errorf("%s: %w", path, err)
-	}
+	content = charset.Decode(content)
 	return string(bytes.ReplaceAll(content, []byte("\ufeff"), nil)), nil // joined files have a byte-order mark within
 }
 

@@ -41,7 +41,7 @@ func zstded(t testing.TB, content []byte) []byte {
 }
 
 func readAll(file []byte) (content []byte, packed bool, err error) {
-	r, err := NewReader(bytes.NewReader(file), "x.db")
+	r, err := NewReader(bytes.NewReader(file))
 	if err != nil {
 		return nil, false, err
 	}
@@ -70,23 +70,11 @@ func TestRead(t *testing.T) {
 	}
 }
 
-// Whatever else a file is packed by is named, with what to do.
-func TestRefuses(t *testing.T) {
-	tar := append(make([]byte, 257), "ustar\x0000"...)
-	for _, c := range []struct{ file, says string }{
-		{"\xfd7zXZ\x00\x00", `it is packed by xz, which Holdfast does not read: unpack it first, with "xz -dk x.db"`},
-		{"BZh9", "packed by bzip2"},
-		{"PK\x03\x04", "a zip archive"},
-		{"\x04\x22\x4d\x18", "packed by lz4"},
-		{"age-encryption.org/v1\n", "encrypted by age"},
-		{string(tar), `"tar -xf x.db"`},
-		{string(gzipped(t, tar)), `it is a tar archive, packed by gzip: unpack it first, with "tar -xf x.db"`},
-		{string(zstded(t, gzipped(t, []byte("x")))), "it is packed by zstd, and its content is again packed by gzip"},
-		{"\x28\xb5\x2f\xfd\x00\x90\x09\x00\x00x", "zstd -d --long=31"}, // a window of 256 MiB, and one block of one byte
-	} {
-		if _, _, err := readAll([]byte(c.file)); !errors.Is(err, ErrFormat) || !strings.Contains(err.Error(), c.says) {
-			t.Errorf("%v\n\twant %s", err, c.says)
-		}
+// A window that would take too much memory is refused, with what to do.
+func TestLargeWindow(t *testing.T) {
+	const file = "\x28\xb5\x2f\xfd\x00\x90\x09\x00\x00x" // a window of 256 MiB, and one block of one byte
+	if _, _, err := readAll([]byte(file)); err == nil || !strings.Contains(err.Error(), "zstd -d --long=31") {
+		t.Errorf("got %v", err)
 	}
 }
 
@@ -105,7 +93,7 @@ func TestDamagedAndHuge(t *testing.T) {
 			t.Errorf("%s, changed: %v", name, err)
 		}
 		for _, limit := range []int{len(content), len(content) - 1} {
-			r, err := NewReader(bytes.NewReader(file), "x")
+			r, err := NewReader(bytes.NewReader(file))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -125,7 +113,7 @@ func FuzzReader(f *testing.F) {
 	f.Add(zstded(f, []byte("x")))
 	f.Add([]byte{0x50, 0x2a, 0x4d, 0x18, 0xff, 0xff, 0xff, 0xff})
 	f.Fuzz(func(_ *testing.T, file []byte) {
-		r, err := NewReader(bytes.NewReader(file), "x")
+		r, err := NewReader(bytes.NewReader(file))
 		if err != nil {
 			return
 		}

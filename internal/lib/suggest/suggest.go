@@ -1,7 +1,11 @@
 // Package suggest finds the known name that is closest to a misspelled one.
 package suggest
 
-import "strings"
+import (
+	"strings"
+
+	"github.com/agext/levenshtein"
+)
 
 // maxWordBytes is the length above which a word is not considered a typo.
 const maxWordBytes = 64
@@ -49,23 +53,5 @@ func swapped(word, name string) bool {
 	return false
 }
 
-// Distance is the number of single-byte insertions, deletions and replacements that turn a into b (Levenshtein).
-func Distance(a, b string) int {
-	row := make([]int, len(b)+1)
-	for j := range row {
-		row[j] = j
-	}
-	for i := range len(a) {
-		diagonal := row[0]
-		row[0] = i + 1
-		for j := range len(b) {
-			replace := diagonal
-			if a[i] != b[j] {
-				replace++
-			}
-			diagonal = row[j+1]
-			row[j+1] = min(replace, row[j]+1, row[j+1]+1)
-		}
-	}
-	return row[len(b)]
-}
+// Distance is the number of insertions, deletions and replacements of a character that turn a into b.
+func Distance(a, b string) int { return levenshtein.Distance(a, b, nil) }

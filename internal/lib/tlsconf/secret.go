@@ -18,6 +18,8 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"holdfast/internal/lib/charset"
 )
 
 // Secrets is the content of a secret file, which docs/dev/formats/secret.md describes. It has one secret, or two while the
@@ -72,7 +74,7 @@ func ReadSecrets(path string) (*Secrets, error) {
 // parseSecrets parses the content of the secret file at path. Its errors quote nothing of the content.
 func parseSecrets(path string, content []byte) (*Secrets, error) {
 	s := &Secrets{serials: revoked{}, marks: map[string]string{}}
-	for i, line := range strings.Split(strings.TrimPrefix(string(content), "\ufeff"), "\n") {
+	for i, line := range strings.Split(string(charset.Decode(content)), "\n") {
 		if err := s.parseLine(strings.TrimSpace(line)); err != nil {
 			return nil, fmt.Errorf("the secret file %s, line %d: %w", path, i+1, err)
 		}

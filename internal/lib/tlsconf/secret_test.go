@@ -77,6 +77,10 @@ func TestDamagedSecret(t *testing.T) {
 			t.Errorf("%q: %v", text, err)
 		}
 	}
+	wide := "\xFF\xFE" + strings.Join(strings.Split(line+"\r\n", ""), "\x00") + "\x00"
+	if s, err := parseSecrets("f", []byte(wide)); err != nil || string(s.Text()) != line+"\n" {
+		t.Errorf("in UTF-16: %v", err)
+	}
 	if s, err := parseSecrets("f", []byte("\ufeff# ours\r\n\r\n "+line+"\r\n")); err != nil || string(s.Text()) != line+"\n" {
 		t.Errorf("a file from Windows: %v", err)
 	}

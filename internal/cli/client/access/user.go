@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -147,11 +146,11 @@ The password is asked for twice, unless it follows the name after a colon, or --
 // newPassword asks for a password twice. If interactive is false, it reads one word from standard input instead.
 func newPassword(cmd *cobra.Command, name string, interactive bool) (string, error) {
 	if !interactive {
-		var word string
-		if _, err := fmt.Fscanf(cmd.InOrStdin(), "%s", &word); err != nil && !errors.Is(err, io.EOF) && err.Error() != "unexpected newline" {
-			return "", cmdline.BadArguments("read the password: %w", err)
+		line, err := terminal.ReadPasswordLine(cmd.InOrStdin())
+		if err != nil && !errors.Is(err, terminal.ErrNoPassword) {
+			return "", cmdline.BadArguments("%w", err)
 		}
-		return word, nil
+		return append(strings.Fields(line), "")[0], nil
 	}
 	first, err := terminal.AskSecret(cmd.InOrStdin(), cmd.ErrOrStderr(), fmt.Sprintf("Password of %s: ", name))
 	if err != nil {

@@ -178,14 +178,14 @@ func (l *loading) readFile(path string) (planner, error) {
 
 func readKeyFile(stdin io.Reader, path string) (*keyfile.File, error) {
 	if path == "-" {
-		return keyfile.Read(stdin, "FILE")
+		return keyfile.Read(stdin)
 	}
 	file, err := os.Open(path)
 	if err != nil {
 		return nil, err
 	}
 	defer file.Close()
-	return keyfile.Read(file, path)
+	return keyfile.Read(file)
 }
 
 // words returns the user's command for the plan of this name, without --dry-run.

@@ -14,7 +14,6 @@ import (
 
 	"holdfast/internal/cli/cmdline"
 	"holdfast/internal/cli/terminal"
-	"holdfast/internal/lib/charset"
 )
 
 const (
@@ -47,7 +46,7 @@ func readTransaction(stdin io.Reader, requestLimit int, prompts, stderr io.Write
 	var t transaction
 	// A small limit still leaves room for the words and flags around keys and values.
 	requestLimit = max(requestLimit, 1<<20)
-	text := &boundedInput{in: charset.NewReader(stdin), limit: textPerByte * requestLimit}
+	text := &boundedInput{in: terminal.Text(stdin), limit: textPerByte * requestLimit}
 	in := &txnInput{text: bufio.NewReader(text), maxLines: requestLimit / bytesPerLine}
 	fmt.Fprintln(prompts, "compares:")
 	err := in.readList(func(line string) error {

@@ -17,7 +17,6 @@ import (
 	"holdfast/internal/cli/connect"
 	"holdfast/internal/cli/output"
 	"holdfast/internal/cli/terminal"
-	"holdfast/internal/lib/charset"
 )
 
 // Errors about the arguments of watch, with etcdctl's text.
@@ -195,7 +194,7 @@ func (w *watcher) runInteractive() error {
 	ctx, fail := context.WithCancelCause(context.Background())
 	defer fail(nil)
 	go func() {
-		in := bufio.NewReader(charset.NewReader(w.cmd.InOrStdin()))
+		in := bufio.NewReader(terminal.Text(w.cmd.InOrStdin()))
 		for ctx.Err() == nil {
 			if line, err := readLine(in, maxWatchLine); err != nil {
 				fail(cmdline.WithExitCode(cmdline.ExitBadInput, fmt.Errorf("error reading watch request line: %w", err)))

@@ -36,7 +36,7 @@ func decompressToFile(name string, o OpenOptions) (path string, remove func(), e
 		return "", nil, err
 	}
 	defer func() { _ = file.Close() }()
-	r, err := decompress.NewReader(file, name)
+	r, err := decompress.NewReader(file)
 	if err != nil {
 		return "", nil, explainDecompressError(err)
 	}

@@ -70,8 +70,7 @@ func TestOpenPacked(t *testing.T) {
 		{"gzip, cut short", byGzip[:len(byGzip)/2], decompress.ErrDamaged, "take another copy"},
 		{"gzip of a damaged one", gzipped(t, broken), ErrChecksum, ""},
 		{"gzip of something else", gzipped(t, []byte(strings.Repeat("text", 1000))), ErrNotSnapshot, ""},
-		{"xz", []byte("\xfd7zXZ\x00 and so on"), decompress.ErrFormat, "xz -dk"},
-		{"a format without a mark", []byte("\x0b\x02\x80 and so on"), ErrNotSnapshot, "compressed or encrypted"},
+		{"xz", []byte("\xfd7zXZ\x00 and so on"), ErrNotSnapshot, "unpack it first"},
 		{"a backup", append([]byte("HFBACKUP"), make([]byte, 100)...), ErrBackup, ""},
 	} {
 		path, scratch := filepath.Join(t.TempDir(), "x"), t.TempDir()

@@ -18,6 +18,7 @@ import (
 	bolt "go.etcd.io/bbolt"
 	bolterrors "go.etcd.io/bbolt/errors"
 
+	"holdfast/internal/lib/decompress"
 	"holdfast/internal/lib/directory"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/platform"
@@ -168,7 +169,7 @@ func checkMagic(f *os.File) error {
 		return ErrGuard
 	}
 	if err != nil || binary.NativeEndian.Uint32(head[16:]) != boltMagic {
-		return fmt.Errorf("%w; if a program has compressed or encrypted it, undo that first", ErrNotSnapshot)
+		return fmt.Errorf("%w; %w", ErrNotSnapshot, decompress.ErrFormat)
 	}
 	return nil
 }

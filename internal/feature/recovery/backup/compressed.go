@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -32,13 +33,17 @@ func (f *File) withContent(fs vfs.FS, dir string, use func(file vfs.File, conten
 		return err
 	}
 	f.Size = cmp.Or(f.Size, info.Size())
-	content, err := decompress.NewReader(file, path)
+	content, err := decompress.NewReader(file)
 	if err != nil {
 		return decompressError(err)
 	}
 	defer content.Close()
 	content.Limit(maxDecompressedBase + maxDecompressedRatio*info.Size())
-	return decompressError(use(file, content))
+	err = use(file, content)
+	if errors.Is(err, ErrNotBackup) && !strings.HasSuffix(f.Name, ".backup") { // another program has renamed it
+		return fmt.Errorf("%w; %w", err, decompress.ErrFormat)
+	}
+	return decompressError(err)
 }
 
 // decompressError converts errors of decompression to those of this package.

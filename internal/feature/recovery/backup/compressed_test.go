@@ -110,7 +110,7 @@ func TestPackedRefused(t *testing.T) {
 		}
 	}
 	put(t, fs, "000001-full.backup.gz", []byte("\xfd7zXZ\x00"))
-	if _, err := Latest(list(t, fs)); !errors.Is(err, decompress.ErrFormat) || !strings.Contains(err.Error(), `"xz -dk b/000001-full.backup.gz"`) {
+	if _, err := Latest(list(t, fs)); !errors.Is(err, decompress.ErrFormat) {
 		t.Errorf("another program's: %v", err)
 	}
 	// A header, followed by blocks of a zstd frame that each expand to 128 KiB of ones. 40 KB
