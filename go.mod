@@ -35,13 +35,13 @@ require (
 require go.etcd.io/bbolt v1.5.1
 
 require (
+	github.com/KimMachineGun/automemlimit v1.0.2
+	github.com/agext/levenshtein v1.2.3
 	github.com/aws/aws-sdk-go-v2 v1.49.0
 	github.com/aws/aws-sdk-go-v2/config v1.33.26
 	github.com/aws/aws-sdk-go-v2/credentials v1.21.7
 	github.com/aws/aws-sdk-go-v2/service/sts v1.54.0
 	github.com/aws/smithy-go v1.28.11
-	github.com/KimMachineGun/automemlimit v1.0.2
-	github.com/agext/levenshtein v1.2.3
 	github.com/minio/minio-go/v7 v7.4.1
 	github.com/yuin/goldmark/v2 v2.1.17
 	go.opentelemetry.io/contrib/instrumentation/google.golang.org/grpc/otelgrpc v0.73.0
