@@ -3,7 +3,7 @@
 //
 //	E1  Each member has exactly the acknowledged writes. No watch misses one, no mutex has two holders, and a lease
 //	    that is kept alive stays.
-//	E2  No store exceeds twice the retained data plus 256 MiB, as docs/operations/sizing.md promises.
+//	E2  No store exceeds twice the retained data plus 256 MiB, as docs/operations/disk-space.md promises.
 //	E3  Memory, descriptors and the CPU time of a request do not keep rising.
 //	E4  It is not clearly worse than a release, if one runs too.
 //	E5  It carries at least half of the load. Otherwise the other rules would say little.

@@ -12,6 +12,7 @@ const (
 	readmePage      = "README.md"
 	clientsPage     = "docs/clients.md"
 	performancePage = "docs/performance.md"
+	diskSpacePage   = "docs/operations/disk-space.md"
 	sizingPage      = "docs/operations/sizing.md"
 )
 
@@ -50,7 +51,7 @@ func bounds(s settings) []mark {
 // addSizes adds the disk and the memory that a member needs.
 func (b *boundList) addSizes(s settings) {
 	for _, r := range spaceRows() {
-		b.add(sizingPage, true, mark{Row: r.name, Metric: "store against bound", Value: 1, everyRun: true})
+		b.add(diskSpacePage, true, mark{Row: r.name, Metric: "store against bound", Value: 1, everyRun: true})
 	}
 	b.add(sizingPage, true, mark{Row: "list", Metric: "memory, 200 at once", Value: 512})
 	b.add(sizingPage, s.scale.Given <= fullScale.Keys, mark{Row: "memory", Metric: "RSS after reads", Value: 1024})

@@ -18,7 +18,7 @@ import (
 )
 
 // The rows space-* write incompressible values without a pause, and compact regularly. They compare the store's files
-// with the bound of docs/operations/sizing.md: twice the retained data, and spaceSlack.
+// with the bound of docs/operations/disk-space.md: twice the retained data, and spaceSlack.
 const (
 	spaceGroup   = "space"
 	spaceSlack   = 256 << 20

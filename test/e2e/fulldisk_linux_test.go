@@ -363,7 +363,7 @@ func (c *volumeCluster) compact() (revision int64) {
 	return revision
 }
 
-// deletionBytesAt returns the retained data of a revision's deletions, as docs/operations/sizing.md counts it.
+// deletionBytesAt returns the retained data of a revision's deletions, as docs/operations/disk-space.md counts it.
 func (c *volumeCluster) deletionBytesAt(revision int64) (bytes int64) {
 	c.t.Helper()
 	c.until("watch the compacted revision", func(ctx context.Context) error {

@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"cmp"
 	"crypto/tls"
 	"encoding/json"
 	"fmt"
@@ -234,15 +235,19 @@ type disasterRow struct {
 }
 
 func disasterRows(t *testing.T) map[string]disasterRow {
-	page, err := os.ReadFile(filepath.Join(repository, "docs/operations/troubleshooting.md"))
-	if err != nil {
-		t.Fatal(err)
+	read := func(name string) string {
+		page, err := os.ReadFile(filepath.Join(repository, "docs/operations", cmp.Or(name, "troubleshooting.md")))
+		if err != nil {
+			t.Fatal(err)
+		}
+		return string(page)
 	}
+	row := regexp.MustCompile("(?m)^\\| \\[(.+)\\]\\((.*)#.+\\) \\| (\\w+) \\| `(.+?)` \\| (.+) \\|$")
 	rows := map[string]disasterRow{}
-	for _, cells := range regexp.MustCompile("(?m)^\\| \\[(.+)\\]\\(#.+\\) \\| (\\w+) \\| `(.+?)` \\| (.+) \\|$").FindAllStringSubmatch(string(page), -1) {
-		_, section, _ := strings.Cut(string(page), "\n## "+cells[1]+"\n")
+	for _, cells := range row.FindAllStringSubmatch(read(""), -1) {
+		_, section, _ := strings.Cut(read(cells[2]), "\n## "+cells[1]+"\n")
 		section, _, _ = strings.Cut(section, "\n## ")
-		rows[cells[1]] = disasterRow{doctor.Health(cells[2]), cells[3], strings.Split(cells[4], "; "), section}
+		rows[cells[1]] = disasterRow{doctor.Health(cells[3]), cells[4], strings.Split(cells[5], "; "), section}
 	}
 	return rows
 }

@@ -125,7 +125,7 @@ func (c *cluster) checkRestore(want state, source string, flags ...string) {
 }
 
 // checkCompactionDuringScrub fills the store before the next daily scrub, and empties it during that scrub. The store
-// must return to the bound of docs/operations/sizing.md (A5).
+// must return to the bound of docs/operations/disk-space.md (A5).
 func (c *cluster) checkCompactionDuringScrub() {
 	const slack, bulk, valueBytes = 256 << 20, 300 << 20, 1 << 20
 	const storeBytes, scrubbedBytes = "etcd_mvcc_db_total_size_in_bytes", "holdfast_scrub_bytes_total"

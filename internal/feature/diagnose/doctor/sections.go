@@ -32,10 +32,10 @@ var sections = []struct {
 		"diverged", "diverged-mark"}},
 	{"operations/troubleshooting.md#files-were-deleted", []string{
 		"no-format-file", "store-without-log", "log-without-store", "directory-incomplete"}},
-	{"operations/troubleshooting.md#one-members-disk-is-full", []string{
+	{"operations/disk-space.md#one-members-disk-is-full", []string{
 		"member-disk-full", "newcomer-disk-full", "directory-disk-full"}},
-	{"operations/troubleshooting.md#no-room-for-a-snapshot", []string{"keyless-mark"}},
-	{"operations/troubleshooting.md#the-disk-is-full", []string{
+	{"operations/disk-space.md#no-room-for-a-snapshot", []string{"keyless-mark"}},
+	{"operations/disk-space.md#the-disk-is-full", []string{
 		"alarm-no-space", "reclaim-blocked", "disk-filling", "growing-prefix", "history-fills-disk",
 		"little-disk-space", "no-room-to-delete", "expiry-postponed"}},
 	{"operations/troubleshooting.md#a-member-refuses-to-start", []string{
