@@ -37,8 +37,12 @@ type keyVersion struct {
 	Cause       string `json:"cause,omitempty"`
 }
 
-// versionsPage is how many versions are asked for at a time.
-const versionsPage = 1000
+// The numbers of versions that are asked for at a time. Most searches end in the first page. Later pages are as large as
+// a member allows, because it may have to scan all keys for each.
+const (
+	firstVersionsPage = 1000
+	laterVersionsPage = 10_000
+)
 
 // HistoryCommand returns the command history.
 func HistoryCommand(f *connect.Program) *cobra.Command {
@@ -116,8 +120,8 @@ compaction. If changes are missing, the command says so.`,
 // eachVersion requests up to limit versions, page by page. It returns the last response, with the newest gap that
 // any page has named.
 func eachVersion(ctx context.Context, past connect.HistoryReader, r *holdfastpb.VersionsRequest, limit int64, visit func([]keyVersion) error) (last *holdfastpb.VersionsResponse, err error) {
-	for {
-		r.Limit = min(limit, versionsPage)
+	for page := int64(firstVersionsPage); ; page = laterVersionsPage {
+		r.Limit = min(limit, page)
 		found := int64(0)
 		err := past.Versions(ctx, r, func(part *holdfastpb.VersionsResponse) error {
 			if last.GetMissing() != "" && part.First < last.First {
