@@ -1,6 +1,7 @@
 package keyfile
 
 import (
+	"bufio"
 	"bytes"
 	"cmp"
 	"encoding/json"
@@ -8,7 +9,6 @@ import (
 	"fmt"
 	"io"
 	"regexp"
-	"strings"
 	"unicode/utf8"
 
 	"go.yaml.in/yaml/v3"
@@ -18,7 +18,7 @@ import (
 func parseYAML(text []byte) (*yaml.Node, error) {
 	var first, second yaml.Node
 	input := &boundedReader{text: bytes.NewReader(text)}
-	decoder := yaml.NewDecoder(input)
+	decoder := yaml.NewDecoder(bufio.NewReader(input)) // the library reads little at a time, and each check takes long
 	err := decoder.Decode(&first)
 	switch {
 	case errors.Is(err, io.EOF):
@@ -37,22 +37,34 @@ var localTag = regexp.MustCompile(`^(&\S+\s+)?![^!]`)
 // checkDroppedWords refuses texts such as "&copy 2026" and "! important". YAML takes their first word for an anchor
 // or a tag, and drops it. The library keeps no trace of the tag "!", so it is looked up in the document's text.
 func checkDroppedWords(root *yaml.Node, text []byte) (err error) {
+	if !bytes.ContainsAny(text, "&!") {
+		return nil
+	}
 	aliased := map[*yaml.Node]bool{}
-	walk(root, func(n *yaml.Node) { aliased[n.Alias] = true })
+	walk(root, func(n *yaml.Node) {
+		if n.Alias != nil {
+			aliased[n.Alias] = true
+		}
+	})
 	line, column := 1, 1
 	walk(root, func(n *yaml.Node) {
 		for len(text) > 0 && (line < n.Line || line == n.Line && column < n.Column) {
 			r, size := utf8.DecodeRune(text)
-			if strings.ContainsRune("\n\r\u0085\u2028\u2029", r) && !bytes.HasPrefix(text, []byte("\r\n")) {
+			if isLineBreak(r) && !bytes.HasPrefix(text, []byte("\r\n")) {
 				line, column = line+1, 0
 			}
 			text, column = text[size:], column+1
 		}
-		if err == nil && n.Kind == yaml.ScalarNode && (n.Anchor != "" && !aliased[n] || localTag.Match(text)) {
+		hasLocalTag := len(text) > 0 && (text[0] == '&' || text[0] == '!') && localTag.Match(text)
+		if err == nil && n.Kind == yaml.ScalarNode && (n.Anchor != "" && !aliased[n] || hasLocalTag) {
 			err = fmt.Errorf("line %d: YAML drops a first word that begins with & or !; put the text in quotes, or remove that word", n.Line)
 		}
 	})
 	return err
+}
+
+func isLineBreak(r rune) bool {
+	return r == '\n' || r == '\r' || r == '\u0085' || r == '\u2028' || r == '\u2029'
 }
 
 // walk visits n and the nodes below it, in the order of the text.

@@ -44,6 +44,7 @@ const Formats = `load reads the YAML or JSON of "holdfast export", and the JSON 
 type File struct {
 	Prefix string
 	Values map[string]string
+	Keys   []string // of Values, in the order of the file
 
 	Foreign  bool     // etcdctl or Consul wrote the file, so Prefix is only what its keys have in common
 	Warnings []string // about what Values lacks
@@ -100,7 +101,6 @@ func ReadAllText(r io.Reader, limit int64) ([]byte, error) {
 // Parse reads JSON or YAML. Every value is the text that was typed, also if it looks like a number.
 // It refuses a file that does not fit into the memory limit of the process: see LimitMemory.
 func Parse(text []byte) (*File, error) {
-	parse := parseYAML
 	if start := bytes.TrimSpace(text); len(start) > 0 && (start[0] == '{' || start[0] == '[') {
 		var response rangeResponse
 		if syntax, ok := errors.AsType[*json.SyntaxError](json.Unmarshal(text, &response)); ok {
@@ -109,15 +109,27 @@ func Parse(text []byte) (*File, error) {
 		if start[0] == '[' || response.Header != nil {
 			return parseForeign(text, response.More)
 		}
-		parse = func(text []byte) (*yaml.Node, error) { return newJSONReader(text).node() }
+		root, err := newJSONReader(text).node()
+		if err != nil {
+			return nil, err
+		}
+		return fileOf(root)
 	}
 	if err := checkComplete(text); err != nil {
 		return nil, err
 	}
-	root, err := parse(text)
+	if f := parsePieces(text, pieceBytes); f != nil {
+		return f, nil
+	}
+	root, err := parseYAML(text)
 	if err != nil {
 		return nil, err
 	}
+	return fileOf(root)
+}
+
+// fileOf checks a parsed document, and returns its content.
+func fileOf(root *yaml.Node) (*File, error) {
 	f := &File{Values: map[string]string{}}
 	if root.Kind != yaml.MappingNode {
 		return nil, errors.New("its format is not supported")
@@ -150,12 +162,11 @@ func Parse(text []byte) (*File, error) {
 // add adds the keys and values of a YAML mapping to f. With base64Keys, its
 // names are decoded from base64.
 func (f *File) add(mapping *yaml.Node, base64Keys bool) error {
-	fields, err := fieldsOf(mapping)
-	if err != nil {
+	if err := checkMapping(mapping); err != nil {
 		return err
 	}
-	for _, key := range slices.Sorted(maps.Keys(fields)) {
-		n := fields[key]
+	for pair := range slices.Chunk(mapping.Content, 2) {
+		name, key, n := pair[0], pair[0].Value, cmp.Or(pair[1].Alias, pair[1])
 		var badKey, badValue error
 		if base64Keys {
 			key, badKey = decodeBase64(key)
@@ -169,25 +180,31 @@ func (f *File) add(mapping *yaml.Node, base64Keys bool) error {
 		case n.Kind != yaml.ScalarNode || n.Style&yaml.TaggedStyle != 0 || n.Tag == "!!null": // such as #00ff00, which is a comment
 			badValue = errors.New("a value must be a text or {base64: TEXT}; put it in quotes, also if it is empty or begins with #")
 		}
-		if err := cmp.Or(badKey, badValue, f.set(key, value)); err != nil {
+		badEntry := f.set(key, value)
+		if name.Kind != yaml.ScalarNode || badKey == nil && errors.Is(badEntry, errTwice) {
+			return badName(name)
+		}
+		if err := cmp.Or(badKey, badValue, badEntry); err != nil {
 			return fmt.Errorf("line %d: the key %q: %w", n.Line, key, err)
 		}
 	}
 	return nil
 }
 
+var errTwice = errors.New("it is there twice")
+
 // set adds one key to f.
 func (f *File) set(key, value string) error {
 	f.size += len(key) + len(value)
 	switch _, twice := f.Values[key]; {
 	case twice:
-		return errors.New("it is there twice")
+		return errTwice
 	case key == "" || !strings.HasPrefix(key, f.Prefix):
 		return fmt.Errorf("it must begin with the prefix %q, and must not be empty", f.Prefix)
 	case f.size > MaxBytes:
 		return fmt.Errorf("with the aliases written out, the file is larger than %d MiB: split it", MaxBytes>>20)
 	}
-	f.Values[key] = value
+	f.Values[key], f.Keys = value, append(f.Keys, key)
 	return nil
 }
 
@@ -196,16 +213,27 @@ func decodeBase64(text string) (string, error) {
 	return string(b), err
 }
 
+func checkMapping(n *yaml.Node) error {
+	if n.Kind != yaml.MappingNode {
+		return fmt.Errorf("line %d: expected names with values, or {} for none", n.Line)
+	}
+	return nil
+}
+
+func badName(name *yaml.Node) error {
+	return fmt.Errorf("line %d: the name %q is there twice, or is not a text", name.Line, name.Value)
+}
+
 // fieldsOf returns the values of a mapping by their names.
 func fieldsOf(n *yaml.Node) (map[string]*yaml.Node, error) {
-	if n.Kind != yaml.MappingNode {
-		return nil, fmt.Errorf("line %d: expected names with values, or {} for none", n.Line)
+	if err := checkMapping(n); err != nil {
+		return nil, err
 	}
 	fields := map[string]*yaml.Node{}
 	for pair := range slices.Chunk(n.Content, 2) {
 		name, value := pair[0], pair[1]
 		if name.Kind != yaml.ScalarNode || fields[name.Value] != nil {
-			return nil, fmt.Errorf("line %d: the name %q is there twice, or is not a text", name.Line, name.Value)
+			return nil, badName(name)
 		}
 		if fields[name.Value] = value; value.Alias != nil {
 			fields[name.Value] = value.Alias

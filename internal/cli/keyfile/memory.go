@@ -25,15 +25,23 @@ type boundedReader struct {
 	err  error
 }
 
-// Read implements io.Reader. It keeps a quarter of the limit for the steps after parsing.
+// Read implements io.Reader.
 func (r *boundedReader) Read(p []byte) (int, error) {
-	samples := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/gomemlimit:bytes"}}
-	metrics.Read(samples)
-	if live, limit := samples[0].Value.Uint64(), samples[1].Value.Uint64(); live > limit/4*3 {
-		r.err = fmt.Errorf("it has too many keys for %d MiB of memory: split it, or allow more, for example with GOMEMLIMIT=%dMiB", limit>>20, limit>>20*4)
+	if r.err == nil {
+		r.err = checkMemory()
 	}
 	if r.err != nil {
 		return 0, r.err
 	}
 	return r.text.Read(p[:min(len(p), 64<<10)])
+}
+
+// checkMemory fails if less than a quarter of the memory limit is left for the steps after parsing.
+func checkMemory() error {
+	samples := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/gomemlimit:bytes"}}
+	metrics.Read(samples)
+	if live, limit := samples[0].Value.Uint64(), samples[1].Value.Uint64(); live > limit/4*3 {
+		return fmt.Errorf("it has too many keys for %d MiB of memory: split it, or allow more, for example with GOMEMLIMIT=%dMiB", limit>>20, limit>>20*4)
+	}
+	return nil
 }
