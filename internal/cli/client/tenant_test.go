@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"fmt"
 	"net"
 	"os"
 	"path/filepath"
@@ -337,6 +338,21 @@ func TestRemedyLiftLimit(t *testing.T) {
 	m.root("put /ann/a "+value).is(t, 0)
 	m.root("del /ann/a").is(t, 0)
 	m.root("undelete /ann/a --yes").is(t, 1, "too many requests", "--rate=unlimited", "--rate=1 ")
+}
+
+// A load writes what fits into a tenant's size, although its first transaction as a whole does not fit.
+func TestLoadUpToTenantLimit(t *testing.T) {
+	m := startShared(t)
+	m.root("tenant add ann --size=40000 --rate=unlimited --out=.").is(t, 0)
+	servertest.WaitFor(t, "the count", func() bool {
+		return !strings.Contains(m.root("tenant list").stdout, "counting")
+	})
+	file := "prefix: /ann/\nkeys:\n"
+	for i := range 1000 {
+		file += fmt.Sprintf("  /ann/%03d: %s\n", i, strings.Repeat("v", 100))
+	}
+	holdfast(file, "load", "-", "--credentials=ann.json").
+		is(t, 1, "database space exceeded", "256 of 1000 changes were made", `stopped at the key "/ann/256"`)
 }
 
 // A renewal changes only the hosts and the CA, and only in files of this cluster (tenants.T2).

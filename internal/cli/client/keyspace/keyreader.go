@@ -13,6 +13,12 @@ import (
 	"holdfast/internal/cli/connect"
 )
 
+// The numbers of keys in the first page of a read, and in later ones if their values are small.
+const (
+	firstPageKeys = 200
+	maxPageKeys   = 2048
+)
+
 // keyReader reads many keys at one revision, a page at a time.
 type keyReader struct {
 	client  *clientv3.Client
@@ -29,7 +35,7 @@ func prefixRange(prefix string, more ...clientv3.OpOption) clientv3.Op {
 func (r keyReader) pager(prefix string, revision int64) *connect.Pager {
 	op := prefixRange(prefix)
 	return &connect.Pager{Client: r.client, Key: op.KeyBytes(), End: op.RangeBytes(), Revision: revision,
-		Limit: 256, MaxLimit: 2048, Timeout: r.timeout}
+		Limit: firstPageKeys, MaxLimit: maxPageKeys, Timeout: r.timeout}
 }
 
 // eachWithPrefix visits the keys with a prefix at a revision, in their order.

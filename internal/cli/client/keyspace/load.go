@@ -53,7 +53,7 @@ byte. Names that begin with .git are skipped, also by --delete, and symbolic lin
 A single file is one that "export" has printed, or the output of "etcdctl get -w json" or "consul kv export"; - is the
 standard input. It may be compressed with gzip or zstd. Of the last two, load leaves out the keys with a lease, and
 refuses --delete, because they do not name their prefix. A file is written like a folder if --if-plan is given.
-Otherwise it is written 128 keys at a time; if somebody changes some meanwhile, the rest is written and the command fails.
+Otherwise it is written in small steps; if somebody changes keys meanwhile, the rest is written and the command fails.
 
 --dry-run shows the changes and names their plan. With --if-plan, the command makes exactly those changes. If they would
 be others, it shows them, changes nothing and exits with 75. If nothing is left to change, it exits with 0, so that it
@@ -171,9 +171,9 @@ func (l *loading) readFile(path string) (planner, error) {
 	for _, warning := range file.Warnings {
 		cmdline.Warn(l.cmd, "%s", warning)
 	}
-	wanted := newWantedKeys(file.Prefix, file.Values, l.prune)
-	wanted.mayBeKeysOnly = file.MayBeKeysOnly
-	return wanted, nil
+	slices.Sort(file.Keys) // those of an export are in order, which is much cheaper than sorting the keys of a map
+	return &wantedKeys{prefix: file.Prefix, values: file.Values, keys: file.Keys, prune: l.prune,
+		mayBeKeysOnly: file.MayBeKeysOnly}, nil
 }
 
 func readKeyFile(stdin io.Reader, path string) (*keyfile.File, error) {

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -32,7 +33,7 @@ type hookedKV struct {
 }
 
 func (h *hookedKV) Do(ctx context.Context, op clientv3.Op) (clientv3.OpResponse, error) {
-	if compares, _, _ := op.Txn(); len(compares) == 0 {
+	if compares, ops, _ := op.Txn(); len(compares) == 0 && !slices.ContainsFunc(ops, clientv3.Op.IsTxn) {
 		return h.KV.Do(ctx, op)
 	}
 	if h.writes++; h.before != nil {

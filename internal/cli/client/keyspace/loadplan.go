@@ -125,6 +125,8 @@ func (w *wantedKeys) plan(ctx context.Context, r keyReader) (*loadPlan, error) {
 		return nil, err
 	}
 	p := &loadPlan{prefix: w.prefix, revision: revision, onlyOwnKeys: err != nil}
+	p.changes = make([]change, 0, max(0, len(w.keys)-int(stored))) // at least so many keys are created
+
 	rest, found := w.keys, 0 // the wanted keys that the read has not reached, and those that exist
 	createUpTo := func(end []byte) {
 		for ; len(rest) > 0 && (end == nil || rest[0] < string(end)); rest = rest[1:] {

@@ -55,7 +55,7 @@ func (l *loading) run(ctx context.Context, client *clientv3.Client) error {
 		if err := l.confirm(p); err != nil {
 			return err
 		}
-		w := &keyWriter{client: client, timeout: l.connector.Timeout}
+		w := &keyWriter{client: client, timeout: l.connector.Timeout, maxKeys: batchKeys}
 		write := p.writeSteps
 		if l.isPlain() {
 			write = p.writeEach

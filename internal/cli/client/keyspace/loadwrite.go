@@ -11,9 +11,6 @@ import (
 )
 
 const (
-	// nestedOps is the size of a nested transaction, and the number of them. A nested one gets what its parent leaves
-	// of --max-txn-ops, so halves carry the most.
-	nestedOps = defaultMaxTxnOps / 2
 	// stepChanges and stepBytes limit one transaction of a load. It then fits the default limits of Holdfast and etcd.
 	stepChanges = nestedOps * nestedOps
 	stepBytes   = 1 << 20
@@ -69,20 +66,20 @@ func (p *loadPlan) writeSteps(ctx context.Context, w *keyWriter) (written []chan
 // results are those of writeSteps.
 func (p *loadPlan) writeEach(ctx context.Context, w *keyWriter) (written []change, stoppedAt string, err error) {
 	for i := 0; i < len(p.changes) && err == nil; i++ {
-		err = w.add(ctx, p.changes[i].keyWrite, defaultMaxTxnOps)
+		err = w.add(ctx, &p.changes[i].keyWrite)
 	}
 	if err == nil {
 		err = w.flush(ctx)
 	}
-	done := w.written + w.conflicts // the writer keeps the order
-	if written = p.changes[:done]; w.conflicts > 0 {
-		written = slices.DeleteFunc(slices.Clone(written), func(c change) bool {
-			_, skipped := slices.BinarySearch(w.skipped, c.key)
-			return skipped
-		})
-	}
 	if err != nil {
-		stoppedAt = p.changes[min(done, len(p.changes)-1)].key
+		first := slices.IndexFunc(p.changes, func(c change) bool { return c.outcome == pending })
+		if first < 0 { // the check after the last write has failed
+			first = len(p.changes) - 1
+		}
+		stoppedAt = p.changes[first].key
+	}
+	if written = p.changes; w.written < len(written) {
+		written = slices.DeleteFunc(slices.Clone(written), func(c change) bool { return c.outcome != made })
 	}
 	return written, stoppedAt, err
 }
@@ -92,7 +89,7 @@ func (p *loadPlan) writeEach(ctx context.Context, w *keyWriter) (written []chang
 func (w *keyWriter) commitWhole(ctx context.Context, changes []change, revision int64) error {
 	if len(changes) == 1 { // its value may be too large for a transaction
 		conflicts := w.conflicts
-		if err := w.commit(ctx, []keyWrite{changes[0].keyWrite}); err != nil || w.conflicts == conflicts {
+		if err := w.commit(ctx, []*keyWrite{&changes[0].keyWrite}); err != nil || w.conflicts == conflicts {
 			return err
 		}
 		return errConflict

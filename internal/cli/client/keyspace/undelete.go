@@ -63,7 +63,8 @@ prints an undo command. That command undoes only these changes, and only of keys
 	flags.BoolVar(&o.exact, "exact", false, "as --changed, and delete the keys that did not exist: everything is as it was")
 	flags.BoolVar(&o.withoutLease, "without-lease", false, "also restore keys whose lease has expired or was revoked; they stay until somebody deletes them")
 	flags.StringArrayVar(&o.written, "written", nil, "only keys that were last written or deleted in these `revisions`, as in 100-200,205")
-	flags.IntVar(&o.maxTxnOps, "max-txn-ops", defaultMaxTxnOps, "maximum number of keys in one transaction; the server has a limit of the same name")
+	flags.IntVar(&o.maxTxnOps, "max-txn-ops", batchKeys,
+		"maximum number of keys in one transaction; fewer are sent if the members refuse that many")
 	cmdline.AddYesFlag(cmd)
 	own := pflag.NewFlagSet("", pflag.ContinueOnError) // without the flags of the connection, which come later
 	own.AddFlagSet(flags)
@@ -291,7 +292,8 @@ func (u *undeletion) eachDiff(ctx context.Context, visit func(d keyDiff) error) 
 	if u.since != "" {
 		return u.eachDeleted(ctx, visit)
 	}
-	current := &connect.Pager{Client: u.client, Key: u.request.Key, End: u.request.RangeEnd, Revision: u.previewRevision, Limit: undeletePage}
+	current := &connect.Pager{Client: u.client, Key: u.request.Key, End: u.request.RangeEnd, Revision: u.previewRevision,
+		Limit: firstPageKeys, MaxLimit: maxPageKeys}
 	emit := func(d keyDiff) error {
 		if err := u.classify(ctx, &d); err != nil || d.sign == 0 {
 			return err
@@ -447,6 +449,3 @@ func (u *undeletion) preview(ctx context.Context) (anyToWrite bool, err error) {
 	}
 	return chosen > 0, s.Err
 }
-
-// undeletePage is the number of keys per request.
-const undeletePage = 200

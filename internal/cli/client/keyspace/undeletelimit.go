@@ -31,7 +31,7 @@ func (u *undeletion) limitHint(ctx context.Context, w *keyWriter, err error) str
 	// An etcd has no tenants, and a user sees only its own. The hint then stays general.
 	list, _ := holdfastpb.NewTenantsClient(u.client.ActiveConnection()).List(ctx, &holdfastpb.TenantListRequest{})
 	for _, t := range list.GetTenants() {
-		isUnder := func(one keyWrite) bool { return bytes.HasPrefix([]byte(one.key), t.Prefix) }
+		isUnder := func(one *keyWrite) bool { return bytes.HasPrefix([]byte(one.key), t.Prefix) }
 		isReached := func(w *holdfastpb.TenantWarning) bool { return w.Limit == limit && w.Reached }
 		reached := slices.IndexFunc(t.Warnings, isReached)
 		if reached < 0 || !slices.ContainsFunc(w.last, isUnder) {
