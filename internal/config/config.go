@@ -328,6 +328,7 @@ type Config struct {
 	sources      map[string]Source
 	legacy       legacyValues
 	lost         []lostProtection // see CheckFounding
+	overridden   string           // see CheckFounding
 	peersDerived bool             // whether Derive has set the peer URLs
 }
 

@@ -3,6 +3,7 @@ package config
 import (
 	"fmt"
 	"maps"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -96,6 +97,23 @@ func overriddenProtections(values map[string]rawValue, path string) (lost []lost
 	return lost
 }
 
+// overriddenVariable returns a clause about a flag that overrides where a variable puts the data, or the TLS that it
+// asks for; or "". The image has such flags in its command line, where its users do not see them.
+func overriddenVariable(flags map[string]rawValue, environ []string) string {
+	variables, _ := scanEnvironment(environ, nil)
+	for _, name := range []string{"data-dir", "listen-client-urls"} {
+		flag, variable := flags[name].text, withoutLineEnd(variables[name].text)
+		differ := filepath.Clean(flag) != filepath.Clean(variable)
+		if name == "listen-client-urls" {
+			differ = strings.Contains(variable, "https:") && !strings.Contains(flag, "https:")
+		}
+		if flag != "" && variable != "" && differ {
+			return fmt.Sprintf("--%s=%s overrides %s=%s", name, flag, variables[name].from, variable)
+		}
+	}
+	return ""
+}
+
 // CheckFounding refuses the settings with which a member may run, but must not found a cluster. The error is an
 // ErrValue.
 func (c *Config) CheckFounding() error {
@@ -103,6 +121,10 @@ func (c *Config) CheckFounding() error {
 		if c.Value(lost.setting) == "" {
 			return valueError("no new cluster is created without --%s; %s", lost.setting, lost.how)
 		}
+	}
+	if c.overridden != "" {
+		return valueError("no new cluster is created, because %s: give only one of them. In a container, the flag "+
+			`may come from the image's command; give the command "serve" instead`, c.overridden)
 	}
 	const anyCA = "no new cluster is created, because --%[1]sclient-cert-auth without --%[1]strusted-ca-file accepts " +
 		"a certificate from any public CA: set --%[1]strusted-ca-file"

@@ -11,6 +11,7 @@ func TestCheckFounding(t *testing.T) {
 	const (
 		clientTLS = "--cert-file=c --key-file=k --listen-client-urls=https://127.0.0.1:1 " +
 			"--advertise-client-urls=https://127.0.0.1:1 "
+		plain   = "--listen-client-urls=http://0.0.0.0:1 --advertise-client-urls=http://localhost:1"
 		peerTLS = "--peer-cert-file=c --peer-key-file=k --listen-peer-urls=https://127.0.0.1:2 "
 	)
 	for _, test := range []struct{ flags, environment, file, says string }{
@@ -41,6 +42,13 @@ func TestCheckFounding(t *testing.T) {
 		{"", "ETCD_ENCRYPTION_KEY_FILE=k", "", "rename it to HOLDFAST_ENCRYPTION_KEY,"},
 		{"", "HOLDFAST_S3_SECRET_KEY=s HOLDFAST_RELEASED=b HOLDFAST_CERT_FILES=c HOLDFAST_ENCRYPT_DATA_DIR=true", "", ""},
 		{"", "HOLDFAST_SECRET_PORT=tcp://10.0.0.1:80", "", ""},
+
+		{"--data-dir=/data/member", "ETCD_DATA_DIR=/v", "", "--data-dir=/data/member overrides ETCD_DATA_DIR=/v"},
+		{"--data-dir=/data/member", "HOLDFAST_DATA_DIR=/v", "", "overrides HOLDFAST_DATA_DIR=/v"},
+		{"--data-dir=/data/member", "HOLDFAST_DATA_DIR=/data/member/ ETCD_DATA_DIR=/v", "", ""},
+		{"--name=a", "ETCD_NAME=b ETCD_DATA_DIR=/v", "", ""},
+		{plain, "ETCD_LISTEN_CLIENT_URLS=https://0.0.0.0:1", "", "overrides ETCD_LISTEN_CLIENT_URLS"},
+		{plain, "ETCD_LISTEN_CLIENT_URLS=http://0.0.0.0:2", "", ""},
 
 		{clientTLS + "--client-cert-auth", "", "", "set --trusted-ca-file"},
 		{peerTLS + "--peer-client-cert-auth", "", "", "set --peer-trusted-ca-file"},

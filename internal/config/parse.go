@@ -113,6 +113,7 @@ func Parse(program string, args, environ []string, readFile func(path string) ([
 	}
 	if path.text == "" {
 		warnings = append(applyDeprecated(values, deprecated, flags), warnings...)
+		c.overridden = overriddenVariable(flags, environ)
 	} else {
 		if ignored := ignoredNames(merge(flags, deprecated), env); len(ignored) > 0 {
 			warnings = append(warnings, Warning(fmt.Sprintf("The settings come from the file %s; these are ignored: %s.",
