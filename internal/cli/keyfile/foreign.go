@@ -26,6 +26,9 @@ type foreignEntry struct {
 
 	Flags                json.Number // only Consul, whose import does not need it
 	Namespace, Partition string      // only Consul
+
+	// wasReadable says that the key may have been a name, such as /app/key, which is valid base64 by chance.
+	wasReadable bool
 }
 
 // foreignValue is a value in base64, or null.
@@ -55,7 +58,7 @@ func parseForeign(text []byte, more bool) (*File, error) {
 		token, err = r.Token()
 	}
 	var prefix, space string
-	var entries, leased, flagged, ambiguous int
+	var entries, leased, flagged, ambiguous, readable int
 	for ; r.More(); entries++ {
 		e, err := r.foreignEntry()
 		if entries == 0 {
@@ -80,6 +83,9 @@ func parseForeign(text []byte, more bool) (*File, error) {
 		if e.isUnmarked() && isBase64OfText(e.Key) {
 			ambiguous++
 		}
+		if e.wasReadable {
+			readable++
+		}
 		for !strings.HasPrefix(e.Key, prefix) {
 			prefix = prefix[:len(prefix)-1]
 		}
@@ -94,6 +100,9 @@ func parseForeign(text []byte, more bool) (*File, error) {
 	case ambiguous:
 		return nil, errors.New(`its keys may be base64 or text: an entry needs "mod_revision" as etcdctl writes it, ` +
 			`or "flags" as Consul does`)
+	case readable:
+		return nil, errors.New("its keys seem to be decoded already: load the file as etcdctl wrote it, with keys and " +
+			`values in base64. If the keys are really binary, write the file with "holdfast export"`)
 	}
 	if leased > 0 {
 		f.warn("left out %s with a lease, because such keys would never expire.", shell.Count(leased, "key"))
@@ -128,7 +137,9 @@ func (r *jsonReader) foreignEntry() (e foreignEntry, err error) {
 		err = fmt.Errorf("a JSON %s has no place in an entry of etcdctl or Consul", wrong.Value)
 	case err != nil:
 	case e.ModRevision != "":
-		e.Key, err = decodeBase64(e.Key)
+		written := e.Key
+		e.Key, err = decodeBase64(written)
+		e.wasReadable = !IsText(e.Key) && !strings.ContainsAny(written, "+=")
 	case !e.isUnmarked():
 	case !e.Value.present:
 		err = errors.New(`an entry needs "value", in base64`)

@@ -1,0 +1,19 @@
+package keyfile
+
+import (
+	"strings"
+	"testing"
+)
+
+// A dump of etcdctl that somebody has made readable is not decoded again, although its texts are valid base64.
+func TestReadableDump(t *testing.T) {
+	const readable = `{"key":"/app/key","mod_revision":2,"value":"true"}`
+	_, err := Parse([]byte(`{"header":{},"kvs":[` + readable + `]}`))
+	if err == nil || !strings.Contains(err.Error(), "decoded already") {
+		t.Errorf("got %v", err)
+	}
+	f, err := Parse([]byte(`{"header":{},"kvs":[` + readable + `,{"key":"/wA=","mod_revision":3,"value":"Yg=="}]}`))
+	if err != nil || f.Values["\xff\x00"] != "b" {
+		t.Errorf("a dump with binary keys: %+v, %v", f, err)
+	}
+}
