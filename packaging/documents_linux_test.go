@@ -18,6 +18,10 @@ func TestDocuments(t *testing.T) {
 	run(t, "/usr/bin/holdfast", "man", "--html", "--dir=/run/manual")
 	run(t, "diff", "--recursive", "/run/manual", documents+"/manual")
 
+	// Nothing listens in this namespace, so no member can serve the page.
+	advice := run(t, "sh", "-c", "/usr/bin/holdfast status --endpoints=127.0.0.1:1 --command-timeout=1s || true")
+	says(t, "status", advice, "file://"+documents+"/manual/operations/troubleshooting.html#no-member-answers")
+
 	info, err := buildinfo.ReadFile("/usr/bin/holdfast")
 	if err != nil {
 		t.Fatal(err)

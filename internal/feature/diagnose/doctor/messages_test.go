@@ -86,7 +86,7 @@ func TestClocksHaveNames(t *testing.T) {
 
 // A link is printed only if a browser can follow it.
 func TestManualLink(t *testing.T) {
-	const static = "manual/operations/backup.html#when-the-archive-fails, which"
+	const static = "manual/operations/backup.html#when-the-archive-fails" // installed or not
 	for _, x := range []struct {
 		endpoint string
 		serves   bool
@@ -106,7 +106,7 @@ func TestManualLink(t *testing.T) {
 		m.overview.AuthEnabled = x.users
 		m.address, _ = parseEndpoint(x.endpoint, false)
 		m.details = &holdfastpb.MemberDetails{ServesManual: x.serves}
-		if got := factsOf(m).findInManual("archive-fails"); !strings.HasPrefix(got, x.want) {
+		if got := factsOf(m).findInManual("archive-fails"); !strings.Contains(got, x.want) {
 			t.Errorf("%+v: %s", x, got)
 		}
 	}
