@@ -65,15 +65,19 @@ func TestClassWithOneLoginIntegration(t *testing.T) {
 	if t.Log(list); !strings.Contains(list, `"near":[]`) || !strings.Contains(list, `"reached":[]`) {
 		t.Error("the class is near a limit")
 	}
-	c.python(root+"/examples/lab/lab.py", "--credentials=class.json") // it checks each response
+	lab := strings.Fields(fromTenantsPage(t, "`python3 (lab.py .*?)`")) // it checks each response
+	c.python(append([]string{root + "/examples/lab/" + lab[0]}, lab[1:]...)...)
 }
 
-// The page's cell connects a student, and moves the locks. Patroni logs in with a password if it has use_proxies.
+// The page's cells connect a student, move the locks, and let a lock wait. Patroni logs in with a password if it has
+// use_proxies.
 func TestClientsOfTenantsIntegration(t *testing.T) {
 	t.Parallel()
 	c := startForPasswords(t)
 	c.must("tenant", "add", "student01", "orders", "--out="+c.dir)
-	c.python("-c", fromTenantsPage(t, "(?s)```python\n(.*?)```")+"assert etcd.lock('printer').acquire()")
+	cells := fromTenantsPage(t, "(?s)```python\n(import types.*?)```") +
+		fromTenantsPage(t, "(?s)```python\n(import base64.*?)```")
+	c.python("-c", cells+"assert etcd.lock('printer').acquire() and not etcd.lock('printer').acquire(timeout=1)")
 	if keys := c.must("get", "/", "--prefix", "--keys-only"); !strings.Contains(keys, "/student01/locks/printer") {
 		t.Errorf("the keys are %s", keys)
 	}
