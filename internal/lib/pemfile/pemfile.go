@@ -125,7 +125,7 @@ func decode(text []byte) (blocks Blocks, err error) {
 		}
 		b := Block{Block: *one, number: len(blocks) + 1}
 		if !slices.ContainsFunc(allowed, b.is) {
-			return nil, b.At(errors.New("that label is unknown; correct or convert the block, or remove it"))
+			return nil, b.At(errors.New("it is no certificate, key or revocation list; correct its label"))
 		}
 		if b.is(Certificate) {
 			b.Type = string(Certificate) // crypto/tls skips older labels, such as X509 CERTIFICATE
