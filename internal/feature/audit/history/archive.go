@@ -314,7 +314,7 @@ func (p *Reader) keysInArchive(ctx context.Context, keys command.Interval, revis
 // keysInTimeline is keysInArchive for one timeline. If that lacks the revision, it fails before it calls visit.
 func keysInTimeline(ctx context.Context, timeline *archive.Timeline, keys command.Interval, revision ident.Revision,
 	visit func(mvcc.Row) error) error {
-	files, err := timeline.Files(ctx)
+	files, err := timeline.NeededFiles(ctx)
 	if err != nil {
 		return err
 	}

@@ -34,6 +34,7 @@ type Summary struct {
 type listing struct {
 	progress Progress
 	files    []File
+	from     Position // see neededFiles
 }
 
 // AsListed returns the timeline with the files that Summarize has found, which saves listing them again. It is for
@@ -78,11 +79,11 @@ func (tl *Timeline) summary(ctx context.Context) (Summary, error) {
 	if err != nil {
 		return s, err
 	}
-	files, err := tl.Files(ctx)
+	files, from, err := tl.neededFiles(ctx)
 	if err != nil {
 		return s, err
 	}
-	s.listed = &listing{progress, files}
+	s.listed = &listing{progress, files, from}
 	err = s.findOrigin(ctx, tl, files)
 	var end RestorePoint
 	if err == nil {

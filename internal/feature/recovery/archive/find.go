@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"holdfast/internal/feature/recovery/objstore"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/timetext"
 )
@@ -61,10 +62,24 @@ func (tl *Timeline) Find(ctx context.Context, want RecoveryTarget) (Plan, error)
 	if err != nil {
 		return Plan{}, err
 	}
-	files, err := tl.Files(ctx)
+	files, from, err := tl.neededFiles(ctx)
 	if err != nil {
 		return Plan{}, err
 	}
+	plan, err := tl.findAmong(ctx, files, progress, want)
+	intact := err == nil && len(plan.Avoided) == 0 && len(want.Skip) == 0
+	if intact || from == (Position{}) || errors.Is(err, objstore.ErrUnreadable) {
+		return plan, err
+	}
+	// The segments that were not listed may still be there, and can take the place of a damaged hourly one.
+	if files, err = tl.Files(ctx); err != nil {
+		return Plan{}, err
+	}
+	return tl.findAmong(ctx, files, progress, want)
+}
+
+// findAmong is Find for files that were listed after progress.
+func (tl *Timeline) findAmong(ctx context.Context, files []File, progress Progress, want RecoveryTarget) (Plan, error) {
 	usable := Without(files, want.Skip...)
 	var span timetext.Span
 	if !want.Time.IsZero() {

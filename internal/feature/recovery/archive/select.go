@@ -12,6 +12,9 @@ const FanIn = 64
 // maxMerge bounds the bytes of the files that are merged. Fewer are merged if they are large.
 const maxMerge = 4 << 30
 
+// newHourlySegments is how many of the newest hourly segments keep their sources.
+const newHourlySegments = 2
+
 // BaseBackups returns the base backups among files, newest first.
 func BaseBackups(files []File) []File {
 	bases := sortedByEnd(ofLevel(files, BaseBackup))
@@ -58,7 +61,7 @@ func firstStartAfter(files []File, at Position) (begin Position, found bool) {
 // Replaced returns the segments that can be removed because a merged file of the next level covers them. The newest merged files
 // do not count yet: their sources stay for a quarter of an hour or longer, for restores that began before the merge.
 func Replaced(files []File, fanIn int) (replaced []File) {
-	tooNew := [...]int{MergedSegment: fanIn / 4, HourlySegment: 2}
+	tooNew := [...]int{MergedSegment: fanIn / 4, HourlySegment: newHourlySegments}
 	for level := MergedSegment; level <= HourlySegment; level++ {
 		merged := sortedByEnd(ofLevel(files, level))
 		merged = merged[:max(len(merged)-tooNew[level], 0)]

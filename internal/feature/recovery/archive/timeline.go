@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"golang.org/x/sync/errgroup"
 
@@ -21,7 +20,7 @@ type Timeline struct {
 	ReadAhead   int64          // bytes of memory that OpenAll may use to save requests
 
 	encrypted *encryptedStore // nil if the timeline is plain
-	listed    *listing        // if not nil, Files and LastProgress answer from it; see Summary.AsListed
+	listed    *listing        // if not nil, NeededFiles and LastProgress answer from it; see Summary.AsListed
 }
 
 // Timelines returns the timelines in an object store, ordered by name. The root of the store may itself be a timeline. It unwraps no
@@ -65,44 +64,6 @@ func (tl *Timeline) join(name string) string {
 		return name
 	}
 	return tl.Folder + "/" + name
-}
-
-// Files returns the files of the timeline, level by level.
-func (tl *Timeline) Files(ctx context.Context) ([]File, error) {
-	if tl.listed != nil {
-		return slices.Clone(tl.listed.files), nil
-	}
-	var files []File
-	// A merge writes the new file before it removes the old ones. In the order of the levels, a list
-	// that is made meanwhile has the one or the others.
-	for level := Segment; level <= BaseBackup; level++ {
-		some, err := tl.FilesAfter(ctx, level, File{})
-		if err != nil {
-			return nil, err
-		}
-		files = append(files, some...)
-	}
-	return files, nil
-}
-
-// FilesAfter returns the files of a level whose names come after that of a file; the zero File stands
-// for the beginning. It costs much less than Files if few have come since.
-func (tl *Timeline) FilesAfter(ctx context.Context, level Level, last File) ([]File, error) {
-	after := ""
-	if last != (File{}) {
-		after = strings.TrimPrefix(last.Name(), level.Folder()+"/")
-	}
-	entries, err := tl.Objects().List(ctx, tl.join(level.Folder()), after)
-	if err != nil {
-		return nil, fmt.Errorf("list the archive: %w", err)
-	}
-	var files []File
-	for _, e := range entries {
-		if f, ok := parseFile(level, e.Name, e.Size); ok && !e.Folder {
-			files = append(files, f)
-		}
-	}
-	return files, nil
 }
 
 // Open returns a Reader of a file, after checking that its header fits its name. The error is a FileError.

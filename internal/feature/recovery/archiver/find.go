@@ -18,7 +18,7 @@ import (
 // followerState is what a follower knows of the archive that the leader writes.
 type followerState struct {
 	timeline *archive.Timeline // nil if none was found
-	last     archive.File      // the segment that leads furthest, or the zero File
+	last     archive.File      // the segments up to this name were looked at
 	end      archive.Position
 	// newest is the end of the timeline of this store, even if a leader that this member never heard of has written it.
 	newest archive.RestorePoint
@@ -96,7 +96,7 @@ func (a *Archiver) findTimelineExcept(ctx context.Context, beginning string) (ti
 // matchTimeline finds out whether a timeline belongs to this store, and whether this member may continue it. The evidence is the
 // backup IDs, random numbers from the Raft log: one names the timeline's folder, and one is in the header of its newest file.
 func (a *Archiver) matchTimeline(ctx context.Context, timeline archive.Timeline) (timelineMatch, error) {
-	files, err := timeline.Files(ctx)
+	files, err := timeline.NeededFiles(ctx)
 	if err != nil {
 		return timelineMatch{}, err
 	}
@@ -234,6 +234,7 @@ func (a *Archiver) pollProgress(ctx context.Context) (err error) {
 			return err
 		}
 		*s = followerState{timeline: &match.timeline, end: match.end.Position, newest: match.end, folder: s.folder}
+		s.last = archive.File{Start: s.end, End: s.end}
 		a.setArchived(match.end)
 		return a.saveTimeline(match.timeline)
 	}

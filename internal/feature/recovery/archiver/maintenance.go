@@ -83,8 +83,9 @@ func (a *Archiver) runMaintenance(ctx context.Context) {
 			a.checkShared(ctx, timeline)
 		}
 		if urgent || a.maintenanceDue(last, now) {
+			unfinished := last.failed || last.at == 0 // at first, the run of another leader may be
 			last.at, last.segments = now, a.segments.Load()
-			err := a.maintain(ctx, timeline)
+			err := a.maintain(ctx, timeline, unfinished)
 			if ctx.Err() == nil {
 				a.reportMaintenance(err, last.failed)
 			}
@@ -100,7 +101,7 @@ type maintenanceRun struct {
 	failed   bool
 }
 
-// maintenanceDue reports whether maintain should run again. It lists all files, which is expensive. So it runs only after
+// maintenanceDue reports whether maintain should run again. It lists the files, which is expensive. So it runs only after
 // a failure, when there are enough new segments to merge, or after a long time.
 func (a *Archiver) maintenanceDue(last maintenanceRun, now time.Duration) bool {
 	return last.failed || a.segments.Load()-last.segments >= int64(a.FanIn) || now-last.at >= maxMaintenanceInterval
@@ -145,12 +146,17 @@ func (a *Archiver) checkShared(ctx context.Context, timeline *archive.Timeline) 
 }
 
 // maintain merges files, writes a base backup, prunes old files and runs a restore test, each if it is due. A failed step does not stop the others.
-func (a *Archiver) maintain(ctx context.Context, timeline *archive.Timeline) error {
+// unfinished says that an earlier run may have left replaced segments behind.
+func (a *Archiver) maintain(ctx context.Context, timeline *archive.Timeline, unfinished bool) error {
 	records, err := timeline.ListProgress(ctx)
 	if err != nil {
 		return err
 	}
-	files, err := timeline.Files(ctx)
+	list := timeline.NeededFiles
+	if unfinished || len(a.maintenance.unusable) > 0 {
+		list = timeline.Files
+	}
+	files, err := list(ctx)
 	if err != nil {
 		return err
 	}
@@ -335,11 +341,18 @@ func (a *Archiver) prune(ctx context.Context, timeline *archive.Timeline, files 
 	if err != nil {
 		return err
 	}
-	expired := slices.DeleteFunc(slices.Clone(files), func(f archive.File) bool {
+	retained := func(f archive.File) bool {
 		return oldest.End.Before(f.End) || f.End == oldest.End && f.Level == archive.BaseBackup
-	})
+	}
+	expired := slices.DeleteFunc(slices.Clone(files), retained)
 	// Readers must not take these files for lost. So the progress record forgets them first, and base backups go before their segments.
 	if len(expired) > 0 {
+		// This happens about once a day. files may lack old segments that no merged file has replaced.
+		all, err := timeline.Files(ctx)
+		if err != nil {
+			return err
+		}
+		expired = slices.DeleteFunc(all, retained)
 		if err := a.expectFrom(ctx, timeline, oldest.End); err != nil {
 			return err
 		}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"holdfast/internal/lib/throttle"
 	"holdfast/internal/testkit/virtualtime"
 )
 
@@ -113,5 +114,40 @@ func TestSlowDirectory(t *testing.T) {
 			t.Errorf("after %v: %v", time.Since(began), err)
 		}
 		time.Sleep(time.Hour)
+	})
+}
+
+// silentServer says nothing for some time, as a store does that steps over delete markers.
+type silentServer time.Duration
+
+func (s silentServer) RoundTrip(r *http.Request) (*http.Response, error) {
+	if !throttle.Sleep(r.Context(), time.Duration(s)) {
+		return nil, r.Context().Err()
+	}
+	return &http.Response{StatusCode: http.StatusOK, Body: http.NoBody}, nil
+}
+
+// Only a list that is expected to be slow may be silent for minutes, and not for ever.
+func TestSlowLists(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		for _, c := range []struct {
+			ctx     context.Context
+			silence time.Duration
+			want    error
+		}{
+			{t.Context(), time.Minute, errStalled},
+			{WithSlowLists(t.Context()), 10 * time.Minute, nil},
+			{WithSlowLists(t.Context()), time.Hour, errStalled},
+		} {
+			r, err := http.NewRequestWithContext(c.ctx, http.MethodGet, "http://bucket/", nil)
+			check(t, err)
+			answer, err := checkedTransport{silentServer(c.silence)}.RoundTrip(r)
+			if err == nil {
+				check(t, answer.Body.Close())
+			}
+			if !errors.Is(err, c.want) {
+				t.Errorf("after %v: %v, want %v", c.silence, err, c.want)
+			}
+		}
 	})
 }
