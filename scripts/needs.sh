@@ -100,9 +100,9 @@ provide() {
 	clients)
 		scripts/packages.sh nginx-light python3-etcd3 python3-etcd3gw python3-etcd patroni
 		command -v npm >/dev/null || scripts/packages.sh nodejs npm
-		[ -d test/e2e/testdata/node/node_modules/etcd3 ] ||
+		[ -d test/e2e/testdata/node/node_modules/old-grpc-js ] ||
 			npm install --prefix test/e2e/testdata/node --no-package-lock --ignore-scripts --no-audit --no-fund --silent ||
-			lacks "npm cannot install the package etcd3. The tests that need it are skipped."
+			lacks "npm cannot install the packages etcd3 and grpc-js. The tests that need them are skipped."
 		;;
 	proxies) scripts/packages.sh nginx-light haproxy caddy ;;
 	file-systems) scripts/packages.sh e2fsprogs xfsprogs btrfs-progs ;;

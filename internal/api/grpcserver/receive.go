@@ -532,6 +532,11 @@ func (c *connection) requestCredit(call *Call) {
 		return
 	}
 	missing := i.length() - len(i.message)
+	if call.stream == nil {
+		// A unary call also waits for the end of the client's side, and gets no credit back before. A client on nghttp2,
+		// such as Node, holds back even that empty frame while the window is 0. So one byte must be left.
+		missing++
+	}
 	if missing <= i.credit {
 		return
 	}
