@@ -17,28 +17,32 @@ func (c *connection) keepAlive() (stop func()) {
 	}
 	var mu sync.Mutex
 	var timer *time.Timer
-	stopped, pinged := false, false
+	var pingedAt time.Time   // of the last ping
+	var readBeforePing int64 // lastRead at that time. The ping is unanswered for as long as they are equal.
+	stopped := false
 	check := func() {
 		mu.Lock()
 		defer mu.Unlock()
 		if stopped {
 			return
 		}
-		quiet := time.Since(time.Unix(0, c.lastRead.Load()))
-		switch {
+		lastRead := c.lastRead.Load()
+		quiet, left := time.Since(time.Unix(0, lastRead)), k.Timeout-time.Since(pingedAt)
+		switch unanswered := lastRead == readBeforePing; {
+		case unanswered && left <= 0:
+			_ = c.conn.Close()
+		case unanswered:
+			timer.Reset(min(left, k.Interval)) // if the answer comes, the next ping is due an interval later
 		case quiet < k.Interval:
-			pinged = false
 			timer.Reset(k.Interval - quiet)
-		case !pinged:
-			pinged = true
+		default:
+			pingedAt, readBeforePing = time.Now(), lastRead
 			c.mu.Lock()
 			b := c.output()
 			b.bytes = appendPing(b.bytes, 0, make([]byte, 8))
 			c.wake.Signal()
 			c.mu.Unlock()
-			timer.Reset(k.Timeout)
-		default:
-			_ = c.conn.Close()
+			timer.Reset(min(k.Timeout, k.Interval))
 		}
 	}
 	mu.Lock()
