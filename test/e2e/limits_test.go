@@ -311,7 +311,7 @@ var limits = []struct {
 		}
 		select {
 		case answer := <-refused:
-			if !strings.Contains(answer, "400 Bad Request") || !strings.Contains(answer, "etcdserver: too many requests") {
+			if !strings.Contains(answer, "429 Too Many Requests") || !strings.Contains(answer, "etcdserver: too many requests") {
 				g.Errorf("answered %q", answer)
 			}
 		case <-g.ctx.Done():

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"holdfast/internal/api/requestmem"
 	"holdfast/internal/cluster/health"
 	"holdfast/internal/lib/clientkind"
 )
@@ -29,9 +30,18 @@ func writeError(_ context.Context, _ *runtime.ServeMux, _ runtime.Marshaler, w h
 		writeErrorBody(w, routed.HTTPStatus, s.Code(), s.Message())
 		return
 	}
-	s := status.Convert(err)
+	s := restoreCode(status.Convert(err))
 	prepareError(w, r, err)
 	writeErrorBody(w, runtime.HTTPStatusFromCode(s.Code()), s.Code(), s.Message())
+}
+
+// restoreCode gives "too many requests" its own code. Whatever fails while a body is decoded arrives as InvalidArgument,
+// with only its text. Clients would take that for a wrong request, and not try again.
+func restoreCode(s *status.Status) *status.Status {
+	if s.Message() == requestmem.ErrTooMany.Error() {
+		return status.New(codes.ResourceExhausted, s.Message())
+	}
+	return s
 }
 
 // prepareError sets the headers of a response that reports err, or closes the connection instead.

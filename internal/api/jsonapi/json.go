@@ -9,6 +9,7 @@ import (
 	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
 	statuspb "google.golang.org/genproto/googleapis/rpc/status"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 )
@@ -76,7 +77,7 @@ type streamError struct {
 }
 
 func newStreamError(s *statuspb.Status) streamError {
-	code := codes.Code(s.Code)
+	code := restoreCode(status.FromProto(s)).Code()
 	answer := runtime.HTTPStatusFromCode(code)
 	return streamError{code, code, answer, http.StatusText(answer), s.Message}
 }
