@@ -114,8 +114,13 @@ func TestClientEndsWithReader(t *testing.T) {
 // TestEndsBySignalUnderSystemd checks that a member that systemd has started ends by SIGTERM after
 // a signal. Only a removed member exits with code 0.
 func TestEndsBySignalUnderSystemd(t *testing.T) {
+	t.Run("any unit from systemd 248 on", func(t *testing.T) { endsBySignal(t, "SYSTEMD_EXEC_PID=$$") })
+	t.Run("our unit", func(t *testing.T) { endsBySignal(t, "END_BY_SIGNAL=true") })
+}
+
+func endsBySignal(t *testing.T, variable string) {
 	member, peer := servertest.FreeAddress(t), servertest.FreeAddress(t)
-	cmd := exec.Command("sh", "-c", `SYSTEMD_EXEC_PID=$$ exec "$0" "$@"`, servertest.Binary(t), "serve",
+	cmd := exec.Command("sh", "-c", variable+` exec "$0" "$@"`, servertest.Binary(t), "serve",
 		"--data-dir="+filepath.Join(t.TempDir(), "data"), "--listen-client-urls=http://"+member, "--listen-peer-urls=http://"+peer)
 	out, err := cmd.StderrPipe()
 	if err != nil {

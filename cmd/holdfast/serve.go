@@ -216,8 +216,11 @@ func awaitReady(ctx context.Context, m *daemon.Member) bool {
 // If systemd has started the member, the process ends by SIGTERM instead. The unit uses exit code 0 to recognize a
 // removed member, which must not be restarted. But a member must be restarted if something other than systemd has
 // stopped it, such as an out-of-memory daemon. systemd treats SIGTERM as a clean exit too.
+//
+// Our unit sets END_BY_SIGNAL, because systemd sets SYSTEMD_EXEC_PID only from version 248 on. That one serves the units
+// that operators have copied or written.
 func endBySignal(logger *zap.Logger) int {
-	if os.Getenv("SYSTEMD_EXEC_PID") != strconv.Itoa(os.Getpid()) {
+	if os.Getenv("END_BY_SIGNAL") != "true" && os.Getenv("SYSTEMD_EXEC_PID") != strconv.Itoa(os.Getpid()) {
 		return exitOK
 	}
 	flushLog(logger)

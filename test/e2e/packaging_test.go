@@ -158,7 +158,9 @@ func TestUnit(t *testing.T) {
 		t.Error("the unit forbids netlink sockets, without which the certificate of --auto-tls lacks the machine's addresses")
 	}
 	// Only a removed member exits with code 0, see TestEndsBySignalUnderSystemd.
-	for _, line := range []string{"Restart=always", "RestartPreventExitStatus=0", "StartLimitIntervalSec=0"} {
+	for _, line := range []string{
+		"Restart=always", "RestartPreventExitStatus=0", "StartLimitIntervalSec=0", "Environment=END_BY_SIGNAL=true",
+	} {
 		if !regexp.MustCompile(`(?m)^` + line + `$`).Match(text) {
 			t.Errorf("the unit has no line %s", line)
 		}
