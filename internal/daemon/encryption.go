@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -17,7 +18,7 @@ import (
 	"holdfast/internal/storage/datadir"
 )
 
-// keyInterval is the time between two looks at the master keys, and between two calls of a plugin that is away.
+// keyInterval is the time between two looks at the master keys.
 const keyInterval = time.Second
 
 // awaitPlugin returns a function that repeats try while the KMS plugin is
@@ -25,16 +26,16 @@ const keyInterval = time.Second
 func (s *startup) awaitPlugin(ctx context.Context) func(try func(context.Context) error) error {
 	return func(try func(context.Context) error) error {
 		defer s.setStep(openingStore, false)
-		for warned := false; ; warned = true {
+		for pause := keyInterval; ; pause = min(2*pause, crypt.PluginRetryInterval) {
 			err := try(ctx)
 			if !errors.Is(err, crypt.ErrUnavailable) {
 				return err
 			}
-			if !warned {
+			if pause == keyInterval {
 				s.logger.Warn("waiting for the KMS plugin", zap.Error(err))
 			}
 			s.setStep("waiting for the KMS plugin to answer: "+err.Error(), true)
-			if !throttle.Sleep(ctx, keyInterval) {
+			if !throttle.Sleep(ctx, pause) {
 				return fmt.Errorf("start: %w: %w", err, ctx.Err())
 			}
 		}
@@ -122,7 +123,11 @@ func (m *Member) rewrap(ctx context.Context, dir *datadir.Dir, failing prometheu
 			failing.Set(0)
 		}
 		failed = err != nil
-		if !throttle.Sleep(ctx, keyInterval) {
+		pause := keyInterval
+		if failed && slices.ContainsFunc(m.config.EncryptionKey, crypt.IsPlugin) {
+			pause = crypt.PluginRetryInterval // each attempt may have the KMS encrypt and decrypt
+		}
+		if !throttle.Sleep(ctx, pause) {
 			return
 		}
 	}

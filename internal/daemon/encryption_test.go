@@ -22,6 +22,7 @@ import (
 	"go.uber.org/zap/zaptest/observer"
 
 	"holdfast/internal/daemon"
+	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/crypt"
 	"holdfast/internal/lib/crypt/crypttest"
 	"holdfast/internal/storage/datadir"
@@ -323,9 +324,14 @@ func TestPluginAway(t *testing.T) {
 		}
 	}
 	c.MustRead(c.Client(m), "a", "1")
-	if !testing.Short() { // the plugin's answer is used for five seconds
+	if !testing.Short() { // the plugin's answer is used for a minute, but only for five seconds while somebody asks
 		plugin.Rotate()
-		waitFor(t, "the plugin's new key", func() bool { now := mastersOf(t, m.FS); return len(now) == 1 && now[0] != first[0] })
+		overviews := holdfastpb.NewOverviewClient(c.Client(m).ActiveConnection())
+		waitFor(t, "the plugin's new key", func() bool {
+			mustSucceed(t)(overviews.Get(t.Context(), &holdfastpb.OverviewRequest{}))
+			now := mastersOf(t, m.FS)
+			return len(now) == 1 && now[0] != first[0]
+		})
 	}
 	m.Stop()
 

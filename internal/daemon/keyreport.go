@@ -28,7 +28,7 @@ func (m *Member) keyReport(ctx context.Context) *holdfastpb.MemberKeys {
 		Directory: idTexts(crypt.Masters(e.Wrappings)), StaysPlain: !m.config.EncryptDataDir, PlainCopies: e.PlainCopies,
 		AuditFile: m.config.AuditLog, NoScratch: dir.ScratchDir() == "",
 	}
-	keys, err := m.keys.Keys(ctx)
+	keys, err := m.keys.RecentKeys(ctx)
 	if r.Given = m.keys != nil; err != nil || e.RotationError != nil {
 		r.Error = cmp.Or(err, e.RotationError).Error()
 	}

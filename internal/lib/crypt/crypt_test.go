@@ -325,3 +325,48 @@ func TestSlowPlugin(t *testing.T) {
 		runtime.Gosched()
 	}
 }
+
+// A plugin is asked once a minute, every ten seconds while it fails, and sooner for a report. One that was not running is
+// found as soon as it runs.
+func TestPluginPace(t *testing.T) {
+	plugin := crypttest.StartPlugin(t)
+	var calls atomic.Int64
+	var throttles atomic.Bool
+	plugin.Before(func(context.Context) error {
+		if calls.Add(1); throttles.Load() {
+			return status.Error(codes.Unavailable, "Rate exceeded")
+		}
+		return nil
+	})
+	ring := crypttest.Keyring(t, plugin.Address)
+	plugin.Stop()
+	if _, err := ring.Keys(t.Context()); !errors.Is(err, crypt.ErrUnavailable) {
+		t.Fatalf("without the plugin: %v", err)
+	}
+	plugin.Start()
+	began := time.Now()
+	for _, err := ring.Keys(t.Context()); err != nil; _, err = ring.Keys(t.Context()) {
+		time.Sleep(10 * time.Millisecond) // gRPC connects again after a pause
+	}
+	if took := time.Since(began); took >= crypt.PluginRetryInterval {
+		t.Errorf("the plugin is found after %v", took)
+	}
+	for _, c := range []struct {
+		ask       func(context.Context) ([]crypt.Key, error)
+		throttles bool
+		want      int64 // calls in two minutes
+	}{{ring.Keys, false, 2}, {ring.RecentKeys, false, 24}, {ring.Keys, true, 12}, {ring.RecentKeys, true, 12}} {
+		throttles.Store(c.throttles)
+		calls.Store(0)
+		ring.AgeStatus(time.Hour)
+		for range 120 {
+			if _, err := c.ask(t.Context()); (err != nil) != c.throttles {
+				t.Fatalf("the error is %v", err)
+			}
+			ring.AgeStatus(time.Second)
+		}
+		if calls.Load() != c.want {
+			t.Errorf("%d calls, want %d", calls.Load(), c.want)
+		}
+	}
+}

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 )
 
 // MaxSources bounds the files and plugins of --encryption-key, and the files of --recovery-key.
@@ -119,9 +120,15 @@ type Key struct {
 
 // Keys returns the keys that are listed now. With an error it returns the others: the last valid keys of a file that
 // is not valid now, and nothing for a plugin that is unavailable.
-func (r *Keyring) Keys(ctx context.Context) ([]Key, error) {
+func (r *Keyring) Keys(ctx context.Context) ([]Key, error) { return r.keys(ctx, statusAge) }
+
+// RecentKeys is Keys for a report to an operator, who may have just rotated a plugin's key and want to disable the old one.
+func (r *Keyring) RecentKeys(ctx context.Context) ([]Key, error) { return r.keys(ctx, recentStatusAge) }
+
+// keys uses answers of plugins that are up to maxAge old.
+func (r *Keyring) keys(ctx context.Context, maxAge time.Duration) ([]Key, error) {
 	keys, fileErr := r.fileKeys()
-	keys, pluginErr := r.addPluginKeys(ctx, keys)
+	keys, pluginErr := r.addPluginKeys(ctx, keys, maxAge)
 	return keys, cmp.Or(fileErr, pluginErr)
 }
 
@@ -143,12 +150,12 @@ func (r *Keyring) fileKeys() (keys []Key, failure error) {
 }
 
 // addPluginKeys appends the current key of each KMS plugin that answers, and returns the first error of the others.
-func (r *Keyring) addPluginKeys(ctx context.Context, keys []Key) (_ []Key, failure error) {
+func (r *Keyring) addPluginKeys(ctx context.Context, keys []Key, maxAge time.Duration) (_ []Key, failure error) {
 	if r == nil {
 		return keys, nil
 	}
 	for _, p := range r.plugins {
-		id, err := p.current(ctx)
+		id, err := p.current(ctx, maxAge)
 		if failure = cmp.Or(failure, err); err == nil {
 			keys = append(keys, Key{ID: id, Source: p.address, Current: true, plugin: p})
 		}
@@ -175,7 +182,7 @@ func (r *Keyring) wrapNew(ctx context.Context, key *DataKey, older bool) ([]Wrap
 		return nil, errors.New("there is no --encryption-key")
 	}
 	keys, _ := r.fileKeys()
-	keys, err := r.addPluginKeys(ctx, keys)
+	keys, err := r.addPluginKeys(ctx, keys, statusAge)
 	if err != nil {
 		return nil, err
 	}

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 	kms "k8s.io/kms/apis/v2"
 
@@ -27,8 +28,13 @@ const (
 	pluginTimeout = 10 * time.Second
 	// firstPause is the wait after a throttled call. It doubles each time, until pluginTimeout is over.
 	firstPause = 100 * time.Millisecond
-	// statusAge is how long the answer about a plugin's current key is used. Many plugins ask their KMS for each one.
-	statusAge = 5 * time.Second
+	// statusAge is how long the answer about a plugin's current key is used. Many plugins ask their KMS for each one,
+	// which costs money and quota. This and PluginRetryInterval are the pace of kube-apiserver.
+	statusAge = time.Minute
+	// PluginRetryInterval is how long a plugin that has failed is left alone.
+	PluginRetryInterval = 10 * time.Second
+	// recentStatusAge replaces statusAge while an operator asks.
+	recentStatusAge = 5 * time.Second
 	// maxPluginAnswer bounds an answer. The API allows 1 KiB each for the text and the key id, and 32 KiB of annotations.
 	maxPluginAnswer = 40 << 10
 )
@@ -42,9 +48,9 @@ type plugin struct {
 	asking singleflight.Group // has the call of Status that is under way
 
 	mu      sync.Mutex
-	keyID   string // the plugin's id of its current key
-	failure error  // of the last call of Status
-	checked time.Time
+	keyID   string    // the plugin's id of its current key
+	failure error     // of the last call of Status
+	checked time.Time // when that call ended; zero if it did not reach the plugin
 }
 
 // IsPlugin reports whether a value of --encryption-key is the address of a plugin and not a file.
@@ -78,12 +84,15 @@ func newPlugin(address string) (*plugin, error) {
 	return p, nil
 }
 
-// current returns the id of the key that the plugin encrypts with. The answer may be statusAge old. If ctx ends before a
+// current returns the id of the key that the plugin encrypts with. The answer may be maxAge old. If ctx ends before a
 // slow plugin has answered, its last answer counts, and the call goes on for the next caller.
-func (p *plugin) current(ctx context.Context) (MasterID, error) {
+func (p *plugin) current(ctx context.Context, maxAge time.Duration) (MasterID, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.failure != nil || time.Since(p.checked) > statusAge {
+	if p.failure != nil {
+		maxAge = PluginRetryInterval
+	}
+	if time.Since(p.checked) > maxAge {
 		p.mu.Unlock()
 		select {
 		case <-p.asking.DoChan("", func() (any, error) { return p.status(context.WithoutCancel(ctx)) }):
@@ -98,7 +107,8 @@ func (p *plugin) current(ctx context.Context) (MasterID, error) {
 func (p *plugin) status(ctx context.Context) (keyID string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, pluginTimeout)
 	defer cancel()
-	answer, err := p.client.Status(ctx, &kms.StatusRequest{})
+	var reached peer.Peer
+	answer, err := p.client.Status(ctx, &kms.StatusRequest{}, grpc.Peer(&reached))
 	switch {
 	case status.Code(err) == codes.Unimplemented:
 		err = p.unavailable("it does not speak version 2 of the KMS API")
@@ -116,6 +126,9 @@ func (p *plugin) status(ctx context.Context) (keyID string, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.keyID, p.failure, p.checked = keyID, err, time.Now()
+	if reached.Addr == nil {
+		p.checked = time.Time{} // to look for a plugin that is not running costs its KMS nothing
+	}
 	return keyID, err
 }
 

@@ -109,7 +109,7 @@ func (p *Plugin) Stop() {
 	}
 }
 
-// Rotate makes a new key the current one. A keyring notices that within five seconds.
+// Rotate makes a new key the current one. A keyring notices that within a minute.
 func (p *Plugin) Rotate() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
