@@ -31,8 +31,9 @@ func render(values map[string]any, n namespace) (map[string]string, error) {
 	return renderRelease(values, n, n == nil)
 }
 
-// renderRelease is render, also for an installation into a namespace that has objects.
-func renderRelease(values map[string]any, n namespace, installs bool) (map[string]string, error) {
+// renderRelease is render, also for an installation into a namespace that has objects. apis are those that the cluster
+// has beside the usual ones.
+func renderRelease(values map[string]any, n namespace, installs bool, apis ...string) (map[string]string, error) {
 	chart, err := loader.LoadDir("helm")
 	if err != nil {
 		return nil, err
@@ -41,7 +42,9 @@ func renderRelease(values map[string]any, n namespace, installs bool) (map[strin
 		return nil, err
 	}
 	release := common.ReleaseOptions{Name: "holdfast", Namespace: "default", IsInstall: installs, IsUpgrade: !installs}
-	all, err := util.ToRenderValues(chart, values, release, common.DefaultCapabilities)
+	capabilities := common.DefaultCapabilities.Copy()
+	capabilities.APIVersions = slices.Concat(capabilities.APIVersions, apis)
+	all, err := util.ToRenderValues(chart, values, release, capabilities)
 	if err != nil {
 		return nil, err
 	}
@@ -168,6 +171,43 @@ func TestObjects(t *testing.T) {
 		}
 		if kinds := strings.Join(decode(t, files).kinds, " "); kinds != c.kinds {
 			t.Errorf("%s there are %s, want %s", name, kinds, c.kinds)
+		}
+	}
+}
+
+// TestPodsCanWriteTheirVolumes: a podSecurityContext keeps the chart's fsGroup, unless it or OpenShift has its own.
+func TestPodsCanWriteTheirVolumes(t *testing.T) {
+	for _, c := range []struct{ context, api, want string }{
+		{"{}", "", "65532"},
+		{"{runAsUser: 1234}", "", "65532"},
+		{"{runAsUser: 1234, fsGroup: 0}", "", "0"},
+		{"{runAsNonRoot: true, fsGroup: null}", "", "null"},
+		{"{runAsNonRoot: true}", "security.openshift.io/v1", "null"},
+	} {
+		values := parse(t, everything)
+		values["podSecurityContext"] = parse(t, c.context)
+		files, err := renderRelease(values, nil, true, c.api)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, pod := range decode(t, files).pods {
+			if got, _ := json.Marshal(pod.Spec.SecurityContext.FSGroup); string(got) != c.want {
+				t.Errorf("%+v: the pod of %s has the fsGroup %s", c, pod.Spec.Containers[0].Name, got)
+			}
+		}
+	}
+}
+
+// TestProbesWait: Kubernetes waits for a check longer than the member does, which is 7 s.
+func TestProbesWait(t *testing.T) {
+	files, err := render(nil, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	member := decode(t, files).pods[0].Spec.Containers[0]
+	for _, probe := range []*corev1.Probe{member.StartupProbe, member.ReadinessProbe, member.LivenessProbe} {
+		if probe.TimeoutSeconds <= 7 {
+			t.Errorf("the probe of %s has the timeout %d", probe.HTTPGet.Path, probe.TimeoutSeconds)
 		}
 	}
 }

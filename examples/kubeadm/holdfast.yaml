@@ -39,6 +39,7 @@ spec:
       requests: {cpu: 100m, memory: 100Mi}   # as kubeadm gives etcd
     readinessProbe:
       httpGet: {host: 127.0.0.1, port: 2481, path: /readyz}
+      timeoutSeconds: 8   # a check may take 7 s, as any request
     volumeMounts:
     - {name: data, mountPath: /var/lib/holdfast}
     - {name: certs, mountPath: /etc/kubernetes/pki/etcd, readOnly: true}

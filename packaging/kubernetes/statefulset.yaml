@@ -87,7 +87,7 @@ kind: StatefulSet
 metadata:
   name: "holdfast"
   labels: {"app":"holdfast","app.kubernetes.io/instance":"holdfast","app.kubernetes.io/name":"holdfast"}
-  annotations: {"holdfast/template":"626e17c38ac4f021"}
+  annotations: {"holdfast/template":"1013a222d39ed50e"}
 spec:
   serviceName: holdfast-members
   replicas: 3
@@ -163,19 +163,22 @@ spec:
             - {name: metrics, containerPort: 2381}
           # This port answers from the first moment. A member that takes over a large state, or
           # waits for the others, is alive and not ready, however long that takes; /readyz says what
-          # it waits for.
+          # it waits for. A check may take 7 s, as any request; the default timeout is 1 s.
           startupProbe:
             httpGet: {path: /livez, port: metrics}
             periodSeconds: 2
+            timeoutSeconds: 8
             failureThreshold: 30
           # With "linked", a restarted member first reaches all others that run, although DNS caches
           # their old addresses. Evictions ignore minReadySeconds, and so do older rollouts of Parallel pods.
           readinessProbe:
             httpGet: {path: "/readyz?linked", port: metrics}
             periodSeconds: 5
+            timeoutSeconds: 8
           livenessProbe:
             httpGet: {path: /livez, port: metrics}
             periodSeconds: 10
+            timeoutSeconds: 8
             failureThreshold: 6
           resources: {"requests":{"cpu":"100m","memory":"512Mi"}}
           volumeMounts:

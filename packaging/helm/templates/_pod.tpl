@@ -21,7 +21,12 @@ automountServiceAccountToken: false
 {{- end }}
 securityContext:
   {{- with .Values.podSecurityContext }}
-  {{- toYaml . | nindent 2 }}
+  {{- /* Without fsGroup a new volume belongs to root. OpenShift chooses the group itself, and refuses another. */}}
+  {{- $context := deepCopy . }}
+  {{- if not (or (hasKey . "fsGroup") ($.Capabilities.APIVersions.Has "security.openshift.io/v1")) }}
+  {{- $context = merge $context (dict "fsGroup" 65532 "fsGroupChangePolicy" "OnRootMismatch") }}
+  {{- end }}
+  {{- toYaml $context | nindent 2 }}
   {{- else }}
   runAsNonRoot: true
   runAsUser: 65532
