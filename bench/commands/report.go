@@ -1,0 +1,139 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"strings"
+	"text/tabwriter"
+	"time"
+
+	"holdfast/bench/record"
+)
+
+const (
+	// tolerance is the factor by which a cost may outgrow its job. Caches and the collector make up to that.
+	tolerance = 2
+	// Smaller costs are within the noise of a process's start, and of the member's work in the background.
+	cpuNoise    = 150 * time.Millisecond
+	memoryNoise = 32 << 20
+)
+
+// aims has the most time that a row should take with the input small, as a multiple of that of aimBase.
+var aims = map[string]float64{"undelete --prefix": 5, "load": 4, "load --dry-run": 2, "export": 1.5}
+
+const aimBase = "get --prefix"
+
+// startAim is the most CPU time that the process of one of startRows should take, as a multiple of etcdctl's.
+const startAim = 1.25
+
+var startRows = []string{"get", "lock"}
+
+// report has the costs of one input by the names of the rows.
+type report struct {
+	input       input
+	fewer, full map[string]cost
+	etcd        map[string]cost // at the full size
+}
+
+// marks returns which costs of a row have grown faster than its job (B4).
+func marks(r row, fewer, full cost) (marked []string) {
+	work, memory := time.Duration(1), int64(1)
+	if r.job == linear {
+		work = sizeFactor
+	}
+	if r.job == linear && !r.streams {
+		memory = sizeFactor
+	}
+	if full.allCPU() > tolerance*work*fewer.allCPU()+cpuNoise {
+		marked = append(marked, "TIME GROWS")
+	}
+	if full.peak > tolerance*memory*fewer.peak+memoryNoise {
+		marked = append(marked, "MEMORY GROWS")
+	}
+	return marked
+}
+
+// print prints the table and the aims, and returns the number of marked rows.
+func (r report) print(out io.Writer) (marked int) {
+	fmt.Fprintf(out, "\n%s: %d keys, %s\n", r.input.name, r.input.keys, r.input.about)
+	fmt.Fprint(out, "Times are in seconds, and peak memory in MiB. \"tenth\" has a tenth of the keys, and \"all\" is the "+
+		"CPU time of the command and the member.\n\n")
+	table := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(table, "row\ttime\tCPU\tpeak\tmember's CPU\tpeak\ttenth: time\tall\tpeak\tetcd: time\tall\tpeak\t")
+	for _, row := range rows {
+		full, ran := r.full[row.name]
+		if !ran {
+			continue
+		}
+		found := marks(row, r.fewer[row.name], full)
+		if len(found) > 0 {
+			marked++
+		}
+		fmt.Fprintf(table, "%s\t%.2f\t%.2f\t%s\t%.2f\t%s\t%s\t%s\t%s\n", row.name, full.time.Seconds(), full.cpu.Seconds(),
+			mebibytes(full.peak), full.memberCPU.Seconds(), mebibytes(full.memberPeak),
+			shortCells(r.fewer, row.name), shortCells(r.etcd, row.name), strings.Join(found, ", "))
+	}
+	_ = table.Flush()
+	if r.input.name == inputs[0].name {
+		r.printAims(out)
+	}
+	return marked
+}
+
+func shortCells(costs map[string]cost, name string) string {
+	c, ran := costs[name]
+	if !ran {
+		return "\t\t"
+	}
+	return fmt.Sprintf("%.2f\t%.2f\t%s", c.time.Seconds(), c.allCPU().Seconds(), mebibytes(c.peak))
+}
+
+func mebibytes(bytes int64) string {
+	if bytes == 0 {
+		return "-"
+	}
+	return fmt.Sprint(bytes >> 20)
+}
+
+func (r report) printAims(out io.Writer) {
+	fmt.Fprintln(out)
+	base := r.full[aimBase]
+	for _, row := range rows {
+		aim, exists := aims[row.name]
+		if !exists {
+			continue
+		}
+		c := r.full[row.name]
+		ratio := c.time.Seconds() / base.time.Seconds()
+		fmt.Fprintf(out, "%s takes %.1f times the time of %s, and %.1f times its CPU time. The aim is %g: %s.\n",
+			row.name, ratio, aimBase, c.allCPU().Seconds()/base.allCPU().Seconds(), aim, verdict(ratio, aim))
+	}
+	for _, name := range startRows {
+		if theirs, ran := r.etcd[name]; ran {
+			ratio := r.full[name].cpu.Seconds() / theirs.cpu.Seconds()
+			fmt.Fprintf(out, "%s takes %.2f times the CPU time of etcdctl. The aim is %g: %s.\n",
+				name, ratio, startAim, verdict(ratio, startAim))
+		}
+	}
+}
+
+func verdict(ratio, aim float64) string {
+	if ratio > aim {
+		return "MISSED"
+	}
+	return "reached"
+}
+
+// figures returns the costs at the full size for a record.
+func (r report) figures() record.Figures {
+	f := record.NewFigures()
+	add := func(to map[string]float64, costs map[string]cost) {
+		for name, c := range costs {
+			to[name+": s"], to[name+": s of CPU"] = c.time.Seconds(), c.allCPU().Seconds()
+			to[name+": MiB"] = float64(c.peak >> 20)
+		}
+	}
+	add(f.Holdfast, r.full)
+	add(f.Etcd, r.etcd)
+	return f
+}
