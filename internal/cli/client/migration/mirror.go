@@ -23,6 +23,9 @@ import (
 // mirrorReportInterval is the interval at which make-mirror prints the number of changes.
 const mirrorReportInterval = 30 * time.Second
 
+// mirrorTxnBytes limits the keys and values in a transaction of the first copy.
+const mirrorTxnBytes = 512 << 10
+
 // mirrorOptions has the flags of make-mirror.
 type mirrorOptions struct {
 	prefix, destPrefix string
@@ -123,14 +126,10 @@ var errMirrorEnded = errors.New("the source has ended the watch; run the command
 func (m *mirrorOptions) run(ctx context.Context, source, target *clientv3.Client) error {
 	syncer := mirror.NewSyncer(source, m.prefix, max(m.rev-1, 0))
 	if m.rev <= 1 {
-		// Copy existing keys one by one, because they may not fit into a transaction.
 		replies, failures := syncer.SyncBase(ctx)
 		for reply := range replies {
-			for _, kv := range reply.Kvs {
-				if _, err := target.Put(ctx, m.destinationKey(kv.Key), string(kv.Value)); err != nil {
-					return err
-				}
-				m.total.Add(1)
+			if err := m.copyKeys(ctx, target, reply.Kvs); err != nil {
+				return err
 			}
 		}
 		if err := <-failures; err != nil {
@@ -149,6 +148,46 @@ func (m *mirrorOptions) run(ctx context.Context, source, target *clientv3.Client
 		}
 	}
 	return errMirrorEnded
+}
+
+// copyKeys writes existing keys in few transactions, because each waits for the destination's disk.
+func (m *mirrorOptions) copyKeys(ctx context.Context, target *clientv3.Client, kvs []*mvccpb.KeyValue) error {
+	var puts []clientv3.Op
+	size := 0
+	for _, kv := range kvs {
+		key := m.destinationKey(kv.Key)
+		if len(puts) == int(m.maxTxnOps) || size+len(key)+len(kv.Value) > mirrorTxnBytes {
+			if err := m.putAll(ctx, target, puts); err != nil {
+				return err
+			}
+			puts, size = nil, 0
+		}
+		puts, size = append(puts, clientv3.OpPut(key, string(kv.Value))), size+len(key)+len(kv.Value)
+	}
+	return m.putAll(ctx, target, puts)
+}
+
+// putAll writes keys in one transaction, or in halves if the destination has lower limits. One key gets a plain put,
+// because its value may not fit into a transaction.
+func (m *mirrorOptions) putAll(ctx context.Context, target *clientv3.Client, puts []clientv3.Op) error {
+	if len(puts) == 0 {
+		return nil
+	}
+	op := puts[0]
+	if len(puts) > 1 {
+		op = clientv3.OpTxn(nil, puts, nil)
+	}
+	_, err := target.Do(ctx, op)
+	if connect.IsTooLarge(err) && len(puts) > 1 {
+		if err := m.putAll(ctx, target, puts[:len(puts)/2]); err != nil {
+			return err
+		}
+		return m.putAll(ctx, target, puts[len(puts)/2:])
+	}
+	if err == nil {
+		m.total.Add(int64(len(puts)))
+	}
+	return err
 }
 
 // apply makes the changes of each revision in one transaction, or in several if there are too many.
