@@ -24,7 +24,7 @@ func (f *Program) Browse(cmd *cobra.Command, do func(context.Context, holdfastpb
 		return err
 	}
 	return c.WithExtension(cmd, func(ctx context.Context, client *clientv3.Client) error {
-		return do(ctx, holdfastpb.NewBrowseClient(client.ActiveConnection()), p)
+		return do(ctx, holdfastpb.NewBrowseClient(Reads(client)), p)
 	})
 }
 

@@ -154,6 +154,7 @@ func (c *Connector) Open(endpoints ...string) (*clientv3.Client, error) {
 		cfg.Logger = zap.New(c.Log)
 	}
 	cfg.DialOptions = append(cfg.DialOptions, append(c.transfer.dialOptions(cfg, endpoints), reconnectSoon)...)
+	cfg.DialOptions = append(cfg.DialOptions, rememberLogins())
 	if c.denials != nil {
 		cfg.DialOptions = append(cfg.DialOptions, c.denials.dialOptions(userOf(cfg))...)
 	}

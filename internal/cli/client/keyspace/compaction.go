@@ -74,7 +74,7 @@ func revisionAt(c *connect.Connector, cmd *cobra.Command, at time.Time) (revisio
 		ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 		defer cancel()
 		request := &holdfastpb.KeysRequest{Key: []byte{0}, Time: at.UnixNano(), KeysOnly: true}
-		return clusterHistory{holdfastpb.NewHistoryClient(client.ActiveConnection())}.Keys(ctx, request, func(r *holdfastpb.KeysResponse) error {
+		return historyOf(client).Keys(ctx, request, func(r *holdfastpb.KeysResponse) error {
 			revision = r.Revision
 			return nil
 		})

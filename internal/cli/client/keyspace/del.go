@@ -86,7 +86,7 @@ in which it can be interrupted, unless --range is set.`,
 
 // canUndelete reports whether the server lets this user read the past of a key. An etcd does not.
 func canUndelete(ctx context.Context, client *clientv3.Client, key string, revision int64) bool {
-	past := clusterHistory{holdfastpb.NewHistoryClient(client.ActiveConnection())}
+	past := historyOf(client)
 	return past.Keys(ctx, &holdfastpb.KeysRequest{Key: []byte(key), Revision: revision}, func(*holdfastpb.KeysResponse) error { return nil }) == nil
 }
 

@@ -16,7 +16,7 @@ import (
 // next changes of a ledger.
 func TestPagesOfVersions(t *testing.T) {
 	client := servertest.Client(t, servertest.Start(t, "--unsafe-no-fsync").Endpoint())
-	r, history := seed.Rand(t), clusterHistory{holdfastpb.NewHistoryClient(client.ActiveConnection())}
+	r, history := seed.Rand(t), historyOf(client)
 	type place struct {
 		revision int64
 		key      string

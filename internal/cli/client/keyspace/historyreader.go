@@ -24,6 +24,10 @@ import (
 // clusterHistory is the HistoryReader of a running cluster.
 type clusterHistory struct{ client holdfastpb.HistoryClient }
 
+func historyOf(client *clientv3.Client) clusterHistory {
+	return clusterHistory{holdfastpb.NewHistoryClient(connect.Reads(client))}
+}
+
 func (p clusterHistory) Versions(ctx context.Context, r *holdfastpb.VersionsRequest, visit func(*holdfastpb.VersionsResponse) error) error {
 	stream, err := p.client.Versions(ctx, r)
 	return connect.ReceiveAll(stream, err, visit)
@@ -45,7 +49,7 @@ func withHistory(f *connect.Program, cmd *cobra.Command, source *sourceFlags, do
 	}
 	if source.from == "" {
 		return c.WithExtension(cmd, func(ctx context.Context, client *clientv3.Client) error {
-			return do(ctx, clusterHistory{holdfastpb.NewHistoryClient(client.ActiveConnection())})
+			return do(ctx, historyOf(client))
 		})
 	}
 	ctx, stop := c.CommandContext(cmd)

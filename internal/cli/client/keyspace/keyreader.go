@@ -71,7 +71,7 @@ func (r keyReader) eachOf(ctx context.Context, keys []string, revision int64,
 			gets = append(gets, clientv3.OpGet(key, clientv3.WithRev(revision)))
 		}
 		response, err := r.do(ctx, clientv3.OpTxn(nil, gets, nil))
-		if isTooLarge(err) && len(gets) > 1 {
+		if connect.IsTooLarge(err) && len(gets) > 1 {
 			perTxn = len(gets) / 2
 			continue
 		} else if err != nil {

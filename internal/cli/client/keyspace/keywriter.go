@@ -12,6 +12,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"holdfast/internal/cli/connect"
 )
 
 const (
@@ -56,12 +58,6 @@ func (w *keyWrite) op(options ...clientv3.OpOption) clientv3.Op {
 // unchanged is the condition of the write.
 func (w *keyWrite) unchanged() clientv3.Cmp {
 	return clientv3.Compare(clientv3.ModRevision(w.key), "=", w.modRevision)
-}
-
-// isTooLarge reports whether a smaller request could succeed.
-func isTooLarge(err error) bool {
-	return errors.Is(err, rpctypes.ErrRequestTooLarge) || errors.Is(err, rpctypes.ErrTooManyOps) ||
-		status.Code(err) == codes.ResourceExhausted
 }
 
 // keyWriter executes keyWrites and records their revisions. It has one request under way at a time.
@@ -168,7 +164,7 @@ func (w *keyWriter) commit(ctx context.Context, writes []*keyWrite) error {
 		return nil
 	}
 	r, err := w.send(ctx, guardedTxn(writes), len(writes))
-	tooLarge := isTooLarge(err)
+	tooLarge := connect.IsTooLarge(err)
 	switch {
 	case err == nil && r.Txn().Succeeded:
 		w.record(r.Txn().Header.Revision, writes...)

@@ -83,7 +83,7 @@ prints an undo command. That command undoes only these changes, and only of keys
 		u.connection, u.given = c.Flags, own
 		c.Spec.MaxCallSendMsgSize = cmp.Or(c.Spec.MaxCallSendMsgSize, math.MaxInt32) // the server has taken these values before
 		return c.WithExtension(cmd, func(ctx context.Context, client *clientv3.Client) error {
-			u.client, u.history = client, clusterHistory{holdfastpb.NewHistoryClient(client.ActiveConnection())}
+			u.client, u.history = client, historyOf(client)
 			if o.from != "" {
 				keys, err := o.keys.Open()
 				if err != nil {
@@ -224,7 +224,7 @@ func (u *undeletion) checkArchiveCurrent(ctx context.Context, revision int64) er
 	if u.from == "" {
 		return nil
 	}
-	cluster := clusterHistory{holdfastpb.NewHistoryClient(u.client.ActiveConnection())}
+	cluster := historyOf(u.client)
 	// Two versions suffice: the deletion, and the put before it.
 	_, err := eachVersion(ctx, cluster, &holdfastpb.VersionsRequest{Key: u.request.Key, Since: revision + 1}, 2, func(versions []keyVersion) error {
 		for _, v := range versions {
@@ -251,7 +251,7 @@ func (u *undeletion) selected(ctx context.Context, d *keyDiff) (bool, error) {
 	if u.deleted == nil {
 		u.deleted = map[string]bool{}
 		r := &holdfastpb.VersionsRequest{Key: u.request.Key, RangeEnd: u.request.RangeEnd, Since: u.only[0].first}
-		cluster := clusterHistory{holdfastpb.NewHistoryClient(u.client.ActiveConnection())}
+		cluster := historyOf(u.client)
 		response, err := eachVersion(ctx, cluster, r, math.MaxInt64, func(versions []keyVersion) error {
 			for _, v := range versions {
 				if _, newer := u.deleted[string(v.Key)]; !newer {

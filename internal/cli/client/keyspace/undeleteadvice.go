@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/connect"
 	"holdfast/internal/cli/output"
 	"holdfast/internal/feature/audit/undo"
 	"holdfast/internal/holdfastpb"
@@ -60,7 +61,7 @@ func (u *undeletion) proposeLastDeletion(ctx context.Context) error {
 			return false
 		}
 		var isLock bool
-		isLock, failed = undo.WasLock(ctx, u.client.ActiveConnection(), v.Key, v.Revision)
+		isLock, failed = undo.WasLock(ctx, connect.Reads(u.client), v.Key, v.Revision)
 		released = released || isLock
 		return !isLock
 	})
@@ -90,7 +91,7 @@ func (u *undeletion) noteEarlierDeletion(ctx context.Context) {
 		if !newest || v.Change != "delete" || v.Revision > u.request.Revision {
 			return false
 		}
-		isLock, _ := undo.WasLock(ctx, u.client.ActiveConnection(), v.Key, v.Revision) // this is only advice
+		isLock, _ := undo.WasLock(ctx, connect.Reads(u.client), v.Key, v.Revision) // this is only advice
 		return !isLock
 	})
 	if err == nil { // without the advice, the result of the command is the same

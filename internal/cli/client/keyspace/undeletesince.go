@@ -8,6 +8,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"holdfast/internal/cli/cmdline"
+	"holdfast/internal/cli/connect"
 	"holdfast/internal/cli/output"
 	"holdfast/internal/feature/audit/undo"
 	"holdfast/internal/holdfastpb"
@@ -62,7 +63,7 @@ func (u *undeletion) allDeletionsAreLater(ctx context.Context) bool {
 
 // eachDeleted is eachDiff for --since. It visits the newest deletion first.
 func (u *undeletion) eachDeleted(ctx context.Context, visit func(d keyDiff) error) error {
-	search := undo.Search{Conn: u.client.ActiveConnection(), Key: u.request.Key, RangeEnd: u.request.RangeEnd,
+	search := undo.Search{Conn: connect.Reads(u.client), Key: u.request.Key, RangeEnd: u.request.RangeEnd,
 		Since: u.request.Revision + 1, Before: u.previewRevision + 1, Values: true}
 	err := search.Each(ctx, func(k undo.Key) error {
 		switch k.Fate {
