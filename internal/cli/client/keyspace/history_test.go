@@ -2,6 +2,7 @@ package keyspace
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"testing"
 
@@ -12,51 +13,63 @@ import (
 	"holdfast/internal/testkit/servertest"
 )
 
+// ledgerEntry is a change of a key with the prefix b/.
+type ledgerEntry struct {
+	revision int64
+	key      string
+	deleted  bool
+}
+
 // TestPagesOfVersions: from any place, also within a revision of many keys or outside the prefix, a page has exactly the
-// next changes of a ledger.
+// next changes of a ledger. Some revisions have so many other keys that a member gives up reading by revision.
 func TestPagesOfVersions(t *testing.T) {
 	client := servertest.Client(t, servertest.Start(t, "--unsafe-no-fsync").Endpoint())
-	r, history := seed.Rand(t), historyOf(client)
-	type place struct {
-		revision int64
-		key      string
-	}
-	keys := []string{"a", "b/", "b/1", "b/2", "b/3", "b/4", "b/5", "c"}
-	var ledger []place // of the prefix b/, in the order of an answer
-	for revision := int64(2); revision < 12; revision++ {
-		puts, changes := []clientv3.Op{clientv3.OpPut("other", "v")}, []place{}
+	r, keys := seed.Rand(t), []string{"a", "b/", "b/1", "b/2", "b/3", "b/4", "b/5", "c"}
+	var ledger []ledgerEntry // in the order of an answer
+	exists := map[string]bool{}
+	for revision := int64(2); revision < 14; revision++ {
+		var ops []clientv3.Op
+		var changes []ledgerEntry
+		for i := range 1 + 30*r.IntN(2) {
+			ops = append(ops, clientv3.OpPut(fmt.Sprint("other", i), "v"))
+		}
 		for _, key := range keys {
 			if r.IntN(3) == 0 {
 				continue
 			}
-			if puts = append(puts, clientv3.OpPut(key, "v")); key[0] == 'b' {
-				changes = append(changes, place{revision, key})
+			op := clientv3.OpPut(key, "v")
+			if exists[key] = !exists[key] || r.IntN(2) == 0; !exists[key] {
+				op = clientv3.OpDelete(key)
+			}
+			if ops = append(ops, op); key[0] == 'b' {
+				changes = append(changes, ledgerEntry{revision, key, !exists[key]})
 			}
 		}
-		if _, err := client.Txn(t.Context()).Then(puts...).Commit(); err != nil {
+		r.Shuffle(len(ops), func(i, j int) { ops[i], ops[j] = ops[j], ops[i] })
+		if _, err := client.Txn(t.Context()).Then(ops...).Commit(); err != nil {
 			t.Fatal(err)
 		}
 		ledger = append(changes, ledger...)
 	}
 	for range 300 {
-		from, limit := place{r.Int64N(14), append(keys, "")[r.IntN(len(keys)+1)]}, 1+r.IntN(7)
-		rest := slices.DeleteFunc(slices.Clone(ledger), func(p place) bool {
-			passedKey := p.revision == from.revision && p.key <= cmp.Or(from.key, "z")
-			return from.revision != 0 && (p.revision > from.revision || passedKey)
+		request := &holdfastpb.VersionsRequest{Key: []byte("b/"), RangeEnd: []byte("b0"), Limit: 1 + r.Int64N(7),
+			Since: r.Int64N(6), Revision: r.Int64N(16), After: []byte(append(keys, "")[r.IntN(len(keys)+1)])}
+		rest := slices.DeleteFunc(slices.Clone(ledger), func(e ledgerEntry) bool {
+			passedKey := e.revision == request.Revision && e.key <= cmp.Or(string(request.After), "z")
+			return e.revision < request.Since || request.Revision != 0 && (e.revision > request.Revision || passedKey)
 		})
-		var got []place
+		var got []ledgerEntry
 		more := false
-		err := history.Versions(t.Context(), &holdfastpb.VersionsRequest{Key: []byte("b/"), RangeEnd: []byte("b0"),
-			Limit: int64(limit), Revision: from.revision, After: []byte(from.key)},
-			func(part *holdfastpb.VersionsResponse) error {
-				for _, v := range part.Versions {
-					got = append(got, place{v.Revision, string(v.Key)})
-				}
-				more = part.More
-				return nil
-			})
-		if want := rest[:min(limit, len(rest))]; err != nil || !slices.Equal(got, want) || more != (len(rest) > limit) {
-			t.Fatalf("after %v: got %v, more is %t, want %v of %d: %v", from, got, more, want, len(rest), err)
+		err := historyOf(client).Versions(t.Context(), request, func(part *holdfastpb.VersionsResponse) error {
+			for _, v := range part.Versions {
+				got = append(got, ledgerEntry{v.Revision, string(v.Key), v.Deleted})
+			}
+			more = part.More
+			return nil
+		})
+		want := rest[:min(int(request.Limit), len(rest))]
+		if err != nil || !slices.Equal(got, want) || more != (len(rest) > len(want)) {
+			t.Fatalf("%v: got %v, more is %t, want %v of %d: %v", request, got, more, want, len(rest), err)
 		}
 	}
 }

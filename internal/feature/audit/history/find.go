@@ -1,7 +1,6 @@
 package history
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -55,25 +54,12 @@ func (p *Reader) find(ctx context.Context, q query) (result, error) {
 
 // findInStore adds the store's versions that match q to the answer, newest first, with callers and times but without values.
 func (p *Reader) findInStore(ctx context.Context, answer *result, q query) error {
-	found := page{query: q}
-	newest := q.newestRevision(p.View.Revision())
-	for _, keys := range q.scanOrder(newest) {
-		err := p.View.EachVersionOf(ctx, keys, func(key []byte, rev ident.Revision, deleted bool) error {
-			if found.wants(key, rev) {
-				found.add(&holdfastpb.Version{Key: bytes.Clone(key), Revision: int64(rev), Deleted: deleted})
-			}
-			// A page that is full of the newest revision is final, because that revision's versions come in their order.
-			// Without this stop, each page of one large deletion would scan all of its keys.
-			if found.more && found.last().Revision == int64(newest) {
-				return errLimit
-			}
-			return nil
-		})
-		if errors.Is(err, errLimit) {
-			break
-		} else if err != nil {
-			return err
-		}
+	found, err := p.pageByRevision(ctx, q)
+	if found == nil && err == nil {
+		found, err = p.pageByKey(ctx, q)
+	}
+	if err != nil {
+		return err
 	}
 	versions := found.sorted()
 	answer.versions, answer.more = append(answer.versions, versions...), found.more

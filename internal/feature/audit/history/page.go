@@ -54,32 +54,6 @@ type query struct {
 	values   bool
 }
 
-// newestRevision returns the highest revision that an answer can have, in a store at the revision current.
-func (q *query) newestRevision(current ident.Revision) ident.Revision {
-	switch {
-	case q.after.revision == 0:
-		return current
-	case len(q.after.key) == 0:
-		return min(current, q.after.revision-1)
-	}
-	return min(current, q.after.revision)
-}
-
-// scanOrder divides the interval, so that the keys which can still have a version in the newest revision come first.
-func (q *query) scanOrder(newest ident.Revision) []command.Interval {
-	continuesNewest := q.after.revision == newest && len(q.after.key) > 0
-	if !continuesNewest || q.interval.Shape == command.Point || !q.interval.Contains(q.after.key) {
-		return []command.Interval{q.interval}
-	}
-	rest, passed := q.interval, q.interval
-	rest.Start = q.after.key
-	passed.Shape, passed.End = command.Span, q.after.key
-	if passed.Empty() {
-		return []command.Interval{rest}
-	}
-	return []command.Interval{rest, passed}
-}
-
 // PageBytes bounds the memory of a page (Y3). With long keys or values a page has fewer versions than were asked for.
 const PageBytes = 8 << 20
 
