@@ -217,8 +217,8 @@ func awaitReady(ctx context.Context, m *daemon.Member) bool {
 // removed member, which must not be restarted. But a member must be restarted if something other than systemd has
 // stopped it, such as an out-of-memory daemon. systemd treats SIGTERM as a clean exit too.
 //
-// Our unit sets END_BY_SIGNAL, because systemd sets SYSTEMD_EXEC_PID only from version 248 on. That one serves the units
-// that operators have copied or written.
+// Our unit sets END_BY_SIGNAL, because systemd sets SYSTEMD_EXEC_PID only from version 248 on. That one serves the
+// units that operators have copied or written.
 func endBySignal(logger *zap.Logger) int {
 	if os.Getenv("END_BY_SIGNAL") != "true" && os.Getenv("SYSTEMD_EXEC_PID") != strconv.Itoa(os.Getpid()) {
 		return exitOK

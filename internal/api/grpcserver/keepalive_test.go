@@ -39,7 +39,7 @@ func TestKeepAlive(t *testing.T) {
 					}
 				}
 				if quiet := time.Since(spoke); pings != answers+1 || quiet != interval+timeout {
-					t.Errorf("interval %v, delay %v: closed after %d pings and %v of silence", interval, delay, pings, quiet)
+					t.Errorf("interval %v, delay %v: closed after %d pings and %v", interval, delay, pings, quiet)
 				}
 			})
 		}

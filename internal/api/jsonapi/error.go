@@ -35,8 +35,8 @@ func writeError(_ context.Context, _ *runtime.ServeMux, _ runtime.Marshaler, w h
 	writeErrorBody(w, runtime.HTTPStatusFromCode(s.Code()), s.Code(), s.Message())
 }
 
-// restoreCode gives "too many requests" its own code. Whatever fails while a body is decoded arrives as InvalidArgument,
-// with only its text. Clients would take that for a wrong request, and not try again.
+// restoreCode gives "too many requests" its own code. Whatever fails while a body is decoded arrives as
+// InvalidArgument, with only its text. Clients would take that for a wrong request, and not try again.
 func restoreCode(s *status.Status) *status.Status {
 	if s.Message() == requestmem.ErrTooMany.Error() {
 		return status.New(codes.ResourceExhausted, s.Message())

@@ -326,8 +326,8 @@ func TestSlowPlugin(t *testing.T) {
 	}
 }
 
-// A plugin is asked once a minute, every ten seconds while it fails, and sooner for a report. One that was not running is
-// found as soon as it runs.
+// A plugin is asked once a minute, every ten seconds while it fails, and sooner for a report. One that was not
+// running is found as soon as it runs.
 func TestPluginPace(t *testing.T) {
 	plugin := crypttest.StartPlugin(t)
 	var calls atomic.Int64

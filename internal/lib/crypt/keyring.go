@@ -122,7 +122,8 @@ type Key struct {
 // is not valid now, and nothing for a plugin that is unavailable.
 func (r *Keyring) Keys(ctx context.Context) ([]Key, error) { return r.keys(ctx, statusAge) }
 
-// RecentKeys is Keys for a report to an operator, who may have just rotated a plugin's key and want to disable the old one.
+// RecentKeys is Keys for a report to an operator, who may have just rotated a plugin's key and want to disable the
+// old one.
 func (r *Keyring) RecentKeys(ctx context.Context) ([]Key, error) { return r.keys(ctx, recentStatusAge) }
 
 // keys uses answers of plugins that are up to maxAge old.

@@ -184,13 +184,17 @@ func (v *verifier) checkKeys(ctx context.Context) error {
 
 // checkFiles lists the files and reads them. The writer merges and removes files meanwhile, so it begins again if one is gone.
 func (v *verifier) checkFiles(ctx context.Context) (err error) {
+	list := v.timeline.Files
+	if v.onRead == nil {
+		list = v.timeline.NeededFiles
+	}
 	var progressErr error
 	for goneBefore := -1; goneBefore < len(v.gone); {
 		goneBefore = len(v.gone)
 		if v.progress, v.expected, progressErr = v.timeline.ExpectedRanges(ctx); progressErr != nil && v.progress == (Progress{}) {
 			return progressErr
 		}
-		if v.files, err = v.timeline.Files(ctx); err != nil {
+		if v.files, err = list(ctx); err != nil {
 			return err
 		}
 		v.files = Without(v.files, v.gone...)

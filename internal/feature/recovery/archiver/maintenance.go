@@ -101,8 +101,8 @@ type maintenanceRun struct {
 	failed   bool
 }
 
-// maintenanceDue reports whether maintain should run again. It lists the files, which is expensive. So it runs only after
-// a failure, when there are enough new segments to merge, or after a long time.
+// maintenanceDue reports whether maintain should run again. It lists the files, which is expensive. So it runs only
+// after a failure, when there are enough new segments to merge, or after a long time.
 func (a *Archiver) maintenanceDue(last maintenanceRun, now time.Duration) bool {
 	return last.failed || a.segments.Load()-last.segments >= int64(a.FanIn) || now-last.at >= maxMaintenanceInterval
 }

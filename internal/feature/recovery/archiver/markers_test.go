@@ -58,7 +58,7 @@ func (v *versioned) takeStepped() (markers int) {
 }
 
 // However long a timeline is, the leader, a follower and a restore step over the delete markers of a few hourly
-// segments. A restore still finds the older segments when it needs them.
+// segments. A restore still finds the older segments when it needs them, and they still expire.
 func TestDeleteMarkers(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		const fanIn, few = 2, 4 * 2 * 2 // the segments of four hourly ones
@@ -96,6 +96,11 @@ func TestDeleteMarkers(t *testing.T) {
 			}
 		}
 		expectFew("a restore")
+		found, err := timeline.Verify(ctx, nil)
+		if check(t, err); len(found.Windows) != 1 || len(found.Problems) > 0 {
+			t.Errorf("found %+v, want one window and no problem", found)
+		}
+		expectFew("a summary")
 		files := r.files(timeline)
 		if n := bucket.takeStepped(); n < 3*few {
 			t.Fatalf("the bucket has only %d markers", n)
@@ -106,12 +111,32 @@ func TestDeleteMarkers(t *testing.T) {
 			check(t, bucket.Put(ctx, name, content))
 		}
 		first := files[slices.IndexFunc(files, func(f archive.File) bool { return f.Level == archive.HourlySegment })]
+		intact, err := bucket.Read(ctx, timeline.Path(&first), 0, 1<<20)
+		check(t, err)
 		check(t, errors.Join(bucket.Remove(ctx, timeline.Path(&first)), bucket.Put(ctx, timeline.Path(&first), nil)))
 		for range 2 {
 			plan, err := timeline.Find(ctx, early)
 			check(t, err)
 			check(t, plan.VisitState(ctx, func(*archive.Row) error { return nil }))
 			check(t, bucket.Remove(ctx, timeline.Path(&first)))
+		}
+
+		// The old segments expire, although the leader's usual lists lack them.
+		check(t, bucket.Put(ctx, timeline.Path(&first), intact))
+		for range 2 {
+			r.put("later", 0)
+			snap, err := r.archiver.takeSnapshot()
+			check(t, err)
+			_, err = r.archiver.writeBaseBackup(ctx, &timeline, snap)
+			snap.close()
+			check(t, err)
+		}
+		r.archiver.Retention = 0
+		needed, err := timeline.NeededFiles(ctx)
+		check(t, err)
+		check(t, r.archiver.prune(ctx, &timeline, needed))
+		if left := r.files(timeline); len(left) != 2 {
+			t.Errorf("%d files are left, want the two new base backups", len(left))
 		}
 	})
 }

@@ -34,7 +34,8 @@ function connectBare() {
     call: (method, body) => new Promise(resolve => {
       const prefix = Buffer.alloc(prefixBytes);
       prefix.writeUInt32BE(body.length, 1);
-      const stream = session.request({ ':method': 'POST', ':path': method, 'content-type': 'application/grpc', te: 'trailers' });
+      const headers = { ':method': 'POST', ':path': method, 'content-type': 'application/grpc', te: 'trailers' };
+      const stream = session.request(headers);
       const onHeaders = h => 'grpc-status' in h && resolve(h['grpc-status'] === '0' ? 'ok' : h['grpc-message']);
       stream.on('response', onHeaders).on('trailers', onHeaders).on('error', e => resolve(e.message)).resume();
       stream.write(Buffer.concat([prefix, body]), () => stream.end());
