@@ -24,6 +24,10 @@ type Peer struct {
 	Match       ident.Index // last entry of the leader's log that the member is known to have
 	KeepsUp     bool        // it serves clients, and has lately applied all that the leader had
 	Quarantined bool        // the member's state is known to be wrong, and it must fetch another's
+
+	// These follow from the member's own verdict on its health.
+	Sick   bool // it does not serve clients as it should, for whatever reason
+	Faulty bool // it is Sick, and commits cannot rely on it; one that only has wrong data still acknowledges entries
 }
 
 // Activity is the leader's view of the cluster, and two of its settings. Check needs it in addition to the members.
@@ -47,6 +51,7 @@ func Check(change command.MemberChange, members []Member, cs *raftpb.ConfState, 
 	if len(cs.GetVotersOutgoing()) > 0 {
 		return ErrChangeInProgress
 	}
+	before := members
 	members = slices.Clone(members)
 	for _, s := range change.Steps {
 		i := slices.IndexFunc(members, func(m Member) bool { return m.ID == s.ID })
@@ -73,6 +78,9 @@ func Check(change command.MemberChange, members []Member, cs *raftpb.ConfState, 
 		if err != nil {
 			return err
 		}
+	}
+	if a.Strict {
+		return checkHealth(change, before, members, &a)
 	}
 	return nil
 }

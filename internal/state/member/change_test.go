@@ -36,11 +36,12 @@ func cluster(kinds string) (members []Member, cs *raftpb.ConfState) {
 
 // peers returns the leader's view of the members 1, 2 and so on, described by letters: s is healthy
 // and in sync, c connected for a short time and in sync, d disconnected and in sync, b healthy and
-// behind, and - unknown. The leader is member 1.
+// behind, f connected with a fault, q connected with wrong data, and - unknown. The leader is member 1.
 func peers(kinds string) map[ident.MemberID]Peer {
 	known := make(map[ident.MemberID]Peer)
 	for i, k := range kinds {
 		p := Peer{Connected: k != 'd', Healthy: k != 'c' && k != 'd', Match: 1000}
+		p.Sick, p.Faulty = k == 'f' || k == 'q', k == 'f'
 		if k == 'b' {
 			p.Match = 899
 		}
@@ -119,6 +120,23 @@ func TestCheck(t *testing.T) {
 		{"one that has not started", "vvn", "ssd", remove(3), nil, nil},
 		{"the second of two", "vv", "ss", remove(2), nil, nil},
 		{"a learner goes whatever else", "vnl", "sdd", remove(3), nil, nil},
+
+		{"a healthy one beside one with a fault", "vvv", "ssf", remove(2), ErrUnhealthy, nil},
+		{"the leader beside one with a fault", "vvv", "ssf", remove(1), ErrUnhealthy, nil},
+		{"a healthy one beside a leader with a fault", "vvv", "fss", remove(2), ErrUnhealthy, nil},
+		{"a healthy one beside one with wrong data", "vvv", "ssq", remove(2), ErrUnhealthy, nil},
+		{"a healthy one of five beside one with a fault", "vvvvv", "ssssf", remove(2), nil, nil},
+		{"the one with a fault", "vvv", "ssf", remove(3), nil, nil},
+		{"one of two with wrong data", "vvv", "sqq", remove(3), nil, nil},
+		{"one with wrong data that commits need", "vvv", "sqf", remove(2), ErrUnhealthy, nil},
+		{"one with a fault beside one with wrong data", "vvv", "sqf", remove(3), nil, nil},
+		{"one that is gone beside one with a fault", "vvv", "sfd", remove(3), nil, nil},
+		{"a healthy one and then the one with a fault", "vvv", "ssf", append(remove(2), remove(3)...), nil, nil},
+		{"a learner beside one with a fault", "vvv", "ssf", learner(9, "u9"), nil, nil},
+		{"a fourth member beside one with a fault", "vvv", "ssf", add(9, "u9"), ErrUnhealthy, nil},
+		{"a learner for the one with a fault", "vvvl", "ssfs", append(promote(4), remove(3)...), nil, nil},
+		{"a learner for a healthy one beside it", "vvvl", "ssfs", append(promote(4), remove(2)...), nil, nil},
+		{"a second voter with a fault", "vl", "sf", promote(2), ErrUnhealthy, nil},
 
 		{"a learner in sync", "vl", "ss", promote(2), nil, nil},
 		{"a learner that is gone", "vl", "sd", promote(2), ErrLearnerNotReady, ErrLearnerNotReady},
