@@ -86,6 +86,7 @@ type compactState struct {
 	bytesSinceMerge int64 // bytes of batches since MakeRoom last merged
 	done            atomic.Int64
 	walked          atomic.Int64
+	dropped         atomic.Int64
 	removed         atomic.Int64
 }
 
@@ -101,6 +102,7 @@ func (d *compactState) setProgress(p compactProgress) {
 	d.progress = p
 	d.done.Store(int64(p.done))
 	d.walked.Store(int64(p.walked.revision))
+	d.dropped.Store(int64(p.dropped.revision))
 	d.removed.Store(p.removed)
 }
 

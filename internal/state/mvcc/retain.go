@@ -10,7 +10,7 @@ type RetainOwner uint8
 const (
 	// ForBackups and ForAudit keep the history records after a revision, but not the values. A
 	// revision is given up when a compaction is ahead of it by more revisions than there are live
-	// keys, and by more than minRetainedRevisions.
+	// keys, and by more than minRetainedRevisions. DropNames overrides ForBackups.
 	ForBackups RetainOwner = iota
 	ForAudit
 	// ForArchive keeps every version that a read above a revision needs, without a limit.
