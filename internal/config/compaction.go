@@ -21,6 +21,14 @@ func (c *Config) Compaction() (period time.Duration, revisions int64) {
 	return period, max(revisions, c.AutoCompactionRetentionRevisions)
 }
 
+// RetentionUnset reports whether the operator has left it to Holdfast when to compact. Under the name etcd, no setting
+// means never, as an explicit 0 does.
+func (c *Config) RetentionUnset() bool {
+	given := c.given("auto-compaction-retention") || c.given("auto-compaction-retention-revisions")
+	filled := c.AutoCompactionRetention != "0" || c.AutoCompactionRetentionRevisions != 0 // by a program
+	return !c.AsEtcd() && !given && !filled
+}
+
 // decodeRetention reads --auto-compaction-retention as --auto-compaction-mode defines it. The
 // complaint is a clause that continues after "but".
 func (c *Config) decodeRetention() (period time.Duration, revisions int64, complaint string) {

@@ -56,3 +56,18 @@ func TestCompaction(t *testing.T) {
 		t.Errorf("from a file: %q", got.AutoCompactionRetention)
 	}
 }
+
+// Only the name holdfast without any retention setting leaves compactions to the cluster.
+func TestRetentionUnset(t *testing.T) {
+	for command, want := range map[string]bool{
+		"holdfast": true, "holdfast --auto-compaction-mode=periodic": true, "etcd": false,
+		"holdfast --auto-compaction-retention=0":           false,
+		"holdfast --auto-compaction-retention=1h":          false,
+		"holdfast --auto-compaction-retention-revisions=9": false,
+	} {
+		words := strings.Fields(command)
+		if c, _, err := Parse(words[0], words[1:], nil, nil); err != nil || c.RetentionUnset() != want {
+			t.Errorf("%s: %v, %v", command, c.RetentionUnset(), err)
+		}
+	}
+}

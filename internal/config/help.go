@@ -27,7 +27,7 @@ var essentials = []struct{ name, use string }{
 	{"peers", "the addresses of all members, the same on every machine"},
 	{"secret-file", "the cluster's secret, from which the members issue TLS certificates"},
 	{"data-dir", "where the data is"},
-	{"auto-compaction-retention", "how much history is kept; without it, history is never compacted"},
+	{"auto-compaction-retention", "how much history is kept; without it, as much as the disk holds"},
 	{"initial-cluster-state", "set to existing later on, so that empty members form no new cluster"},
 	{"listen-metrics-urls", "where this member serves metrics and health checks"},
 	{"archive", "a directory or bucket that gets every change, for restores to a time"},

@@ -147,7 +147,9 @@ func (c *Config) clusteringSettings() []Setting {
 		word(&c.AutoCompactionMode, "auto-compaction-mode", "periodic").oneOf("periodic", "revision").
 			help("The unit of --auto-compaction-retention: periodic (a time) or revision (a number of revisions)."),
 		retention(&c.AutoCompactionRetention, "auto-compaction-retention", "0").checked(checkRetention).
-			help("How much history automatic compaction keeps: with --auto-compaction-mode=periodic a duration such as 5m, or a number of hours; with revision a number of revisions. 0 switches it off. "+
+			help("How much history automatic compaction keeps: with --auto-compaction-mode=periodic a duration such as 5m, or a number of hours; with revision a number of revisions. An explicit 0 switches it off. "+
+				"If no voter sets it, the older half of the history is compacted when disk space is short, but "+
+				"nothing of the last hour; under the name etcd, nothing is compacted then. "+
 				"The first periodic compaction runs after that duration, and further ones as often, but at least every hour. Compaction by revision runs every five minutes. The leader's settings apply."),
 	)
 }

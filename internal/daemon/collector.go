@@ -20,6 +20,8 @@ func (m *Member) reportMetrics(r metric.Report) {
 	setting("auto-compaction", metric.Bool(c.AutoCompactionRetention != "0" && c.AutoCompactionRetention != "" || c.AutoCompactionRetentionRevisions > 0))
 	retention, _ := c.Compaction()
 	setting("auto-compaction-retention", retention.Seconds())
+	r.Gauge("holdfast_compacts_when_short", "1 if the cluster will compact its older history when disk space is short.",
+		metric.Bool(m.core.CompactsWhenShort()))
 	setting("min-free-bytes", float64(m.node.MinFreeBytes))
 	begun := !m.core.Versions().New()
 	versions := m.core.Versions().Status()

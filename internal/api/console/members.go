@@ -61,7 +61,8 @@ func (c *Console) changeMembers(_ http.ResponseWriter, r *http.Request, n *sessi
 	case "":
 		return struct{}{}, nil
 	case rpctypes.ErrorDesc(rpctypes.ErrGRPCUnhealthy):
-		return nil, &httpError{http.StatusServiceUnavailable, "Too few members have been connected long enough for a safe change. Try again in a few seconds."}
+		return nil, &httpError{http.StatusServiceUnavailable, "Too few members are healthy, or have been connected " +
+			"long enough, for a safe change. Try again in a few seconds."}
 	case rpctypes.ErrorDesc(rpctypes.ErrGRPCLearnerNotReady):
 		return nil, &httpError{http.StatusServiceUnavailable, "The new member has not caught up yet. Try again when it has no lag."}
 	default:

@@ -116,7 +116,8 @@ func Status(err error) error {
 		return status.Error(codes.NotFound, err.Error())
 	case errors.Is(err, auth.ErrTenantExists):
 		return status.Error(codes.AlreadyExists, err.Error())
-	case errors.Is(err, member.ErrObserver), errors.Is(err, auth.ErrTenantRefused):
+	case errors.Is(err, member.ErrObserver), errors.Is(err, auth.ErrTenantRefused),
+		errors.Is(err, node.ErrUnhealthyTransferee):
 		return status.Error(codes.FailedPrecondition, err.Error())
 	case errors.Is(err, mvcc.ErrAnswerTooLarge):
 		return status.Error(codes.ResourceExhausted, err.Error())

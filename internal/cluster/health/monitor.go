@@ -27,6 +27,8 @@ type Facts struct {
 
 	Offer admission.Offer // is only passed on to the other members
 
+	History History
+
 	Peers []Peer
 
 	Term            ident.Term
@@ -303,6 +305,7 @@ func (m *Monitor) Report() (payload []byte, to []ident.MemberID) {
 		Pauses: uint8(len(m.pauses)), Term: f.Term, Leader: f.Leader, Applied: f.Applied, Waiting: m.waiting()}}
 	r.offer, m.offered, r.expiryRoom = f.Offer, f.Offer.Open, f.ExpiryRoom
 	r.extension, r.settled, r.footprint = extension{m.ownPatience, f.Ample, f.Time}, &f.Settled, f.Footprint
+	r.history = f.History
 	if m.Withdraws() && f.Leader == m.self {
 		r.Leader = 0 // see Resigned
 	}

@@ -312,12 +312,13 @@ func TestReportFormat(t *testing.T) {
 	const extended = "0000000000000009" + "01" + "0000000000000004" + "0000000000000008"
 	const offer = "01" + "0000000000000004" + "0000000000000003" + "0000000000000002" + "0000000000000001"
 	const settled, expiryRoom, footprint = "0000000000000003", "0000000000000005", "0000000000000006"
+	const history = "01" + "0000000000000007" + "0000000000000008"
 	want := report{summary{Fault: CutOff, Standing: led, Accepts: true, Term: 7, Leader: 1, Applied: 256, Waiting: time.Second}, []link{{2, 5, 6}},
 		extension{9, true, 4}, []uint64{8},
 		admission.Offer{Open: true, Quota: admission.Room{Size: 4, Left: 3}, Disk: admission.Room{Size: 2, Left: 1}},
-		new(uint64(3)), 5, 6}
+		new(uint64(3)), 5, 6, History{true, 7, 8}}
 	b := want.encode()
-	if hex.EncodeToString(b) != golden+extended+offer+settled+expiryRoom+footprint {
+	if hex.EncodeToString(b) != golden+extended+offer+settled+expiryRoom+footprint+history {
 		t.Errorf("the format has changed: %x", b)
 	}
 	if got, err := decodeReport(append(b, "a later field"...)); err != nil || !reflect.DeepEqual(got, want) {
@@ -326,7 +327,8 @@ func TestReportFormat(t *testing.T) {
 	for n := range b {
 		// The reports of older releases end at these lengths.
 		older := n == len(golden)/2 || n == len(golden+extended)/2 || n == len(golden+extended+offer)/2
-		older = older || n == len(golden+extended+offer+settled)/2 || n == len(b)-len(footprint)/2
+		older = older || n == len(golden+extended+offer+settled)/2 || n == len(b)-len(footprint+history)/2
+		older = older || n == len(b)-len(history)/2
 		if _, err := decodeReport(b[:n]); (err == nil) != older {
 			t.Errorf("%d of %d bytes: %v", n, len(b), err)
 		}

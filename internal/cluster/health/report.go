@@ -25,6 +25,7 @@ type report struct {
 	expiryRoom int64
 	// footprint is Facts.Footprint. It is 0 in the reports of releases up to 0.7.0.
 	footprint int64
+	history   History // zero in the reports of 0.8.0
 }
 
 // extension is zero in the reports of releases that end them after the links.
@@ -81,6 +82,7 @@ func (r *report) encode() []byte {
 		b = binary.BigEndian.AppendUint64(b, *r.settled)
 		b = binary.BigEndian.AppendUint64(b, uint64(r.expiryRoom))
 		b = binary.BigEndian.AppendUint64(b, uint64(r.footprint))
+		b, _ = binary.Append(b, binary.BigEndian, &r.history)
 	}
 	return b
 }
@@ -110,6 +112,9 @@ func decodeReport(b []byte) (r report, err error) {
 		return report{}, errReport
 	}
 	if rest.Len() > 0 && !read(&r.footprint) {
+		return report{}, errReport
+	}
+	if rest.Len() > 0 && !read(&r.history) {
 		return report{}, errReport
 	}
 	r.Waiting = min(max(r.Waiting, 0), maxWaiting)

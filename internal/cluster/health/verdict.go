@@ -1,5 +1,7 @@
 package health
 
+import "holdfast/internal/lib/ident"
+
 // A Condition is a reason why a member serves less than it should, or Healthy. A later one is graver.
 type Condition uint8
 
@@ -129,6 +131,22 @@ func (v Verdict) Reason() string {
 	default:
 		return v.State.Reason()
 	}
+}
+
+// Sickness returns what the reports of another member say against its health, or "". faulty says that commits cannot
+// rely on it either. A member that has never reported has no known sickness.
+func (m *Monitor) Sickness(id ident.MemberID) (reason string, faulty bool) {
+	switch p := m.peer(id); {
+	case p == nil || p.report.Version == 0:
+		return "", false
+	case !m.reportedWithin(p, m.patience):
+		return "it does not answer", true
+	case p.report.Fault != None:
+		return State{Fault: p.report.Fault}.Reason(), true
+	case !p.report.Accepts:
+		return "it serves no clients, because it is starting, catching up or in quarantine", false
+	}
+	return "", false
 }
 
 // PeersServe reports whether another voter serves clients. A voter counts until its first report is due, and one of a

@@ -1,7 +1,9 @@
 package leadertask
 
 import (
+	"bytes"
 	"context"
+	"encoding/hex"
 	"errors"
 	"slices"
 	"sync"
@@ -9,9 +11,14 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"holdfast/internal/cluster/health"
+	"holdfast/internal/lib/event"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/machine"
+	"holdfast/internal/state/mvcc"
 	"holdfast/internal/storage/store"
 	"holdfast/internal/testkit/virtualtime"
 )
@@ -29,17 +36,85 @@ type history struct {
 	to        []ident.Revision
 	tried     int
 	follows   machine.Following
+
+	db       *store.DB
+	members  health.History
+	perRev   int64          // bytes that each revision of history takes
+	live     int64          // bytes of the store that no compaction frees
+	failback ident.Revision // 0 if there is none
+	events   []event.Event
+}
+
+func newHistory(t *testing.T) *history {
+	return &history{t: t, began: time.Now(), leading: true, perRev: 1000}
+}
+
+// withStore gives the member a store, so that it remembers its earlier lives. Hours of an open store are expensive.
+func (h *history) withStore() *history {
+	t := h.t
+	id, fs := ident.Identity{Cluster: 1, Member: 2, Incarnation: 3}, vfs.NewMem()
+	if err := store.Create(fs, "store", id, nil); err != nil {
+		t.Fatal(err)
+	}
+	db, err := store.Open(fs, "store", id, store.Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = db.Close(false) })
+	h.db = db
+	return h
+}
+
+func (h *history) NextLeadership() <-chan struct{} { return nil }
+
+func (h *history) WithStore(do func(*store.DB) error) error {
+	if h.db == nil {
+		return nil
+	}
+	return do(h.db)
+}
+
+func (h *history) HistoryReports() (members health.History) {
+	h.let(func() { members = h.members })
+	return members
+}
+
+func (h *history) OlderHalf(limit ident.Revision) (mvcc.Gain, error) {
+	a := h.Applied()
+	to := min(limit, (a.Compacted+a.Revision)/2)
+	freed := max(int64(to-a.Compacted), 0) * h.perRev
+	whole := h.live + int64(a.Revision-a.Compacted)*h.perRev
+	return mvcc.Gain{Revision: to, Bytes: freed, Share: float64(freed) / float64(whole)}, nil
+}
+
+// start runs a compactor, as one life of the member does.
+func (h *history) start(rules Retention) (c *Compactor, stop func()) {
+	rules.Events = func(e event.Event) { h.let(func() { h.events = append(h.events, e) }) }
+	rules.Failback = func() (from ident.Revision, possible bool) {
+		h.let(func() { from, possible = h.failback, h.failback > 0 && h.compacted <= h.failback })
+		return from, possible
+	}
+	c = tasksOf(h).Compactor(rules)
+	ctx, cancel := context.WithCancel(h.t.Context())
+	var running sync.WaitGroup
+	running.Go(func() { c.Run(ctx) })
+	return c, func() {
+		synctest.Wait()
+		cancel()
+		running.Wait()
+	}
 }
 
 func (h *history) ClusterTime() (uint64, bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return 0, h.leading
+	return uint64(time.Since(h.began)), h.leading
 }
 func (h *history) Applied() store.Applied {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return store.Applied{Revision: 1 + ident.Revision(time.Since(h.began)/time.Second), Compacted: h.compacted}
+	return store.Applied{Revision: 1 + ident.Revision(time.Since(h.began)/time.Second), Compacted: h.compacted,
+		Elapsed: uint64(time.Since(h.began))}
 }
 
 func (h *history) Following() *machine.Following {
@@ -75,20 +150,13 @@ func (h *history) Propose(_ context.Context, c command.Command) (machine.Reply, 
 // runFor runs a compactor with these rules for d, on a member that leads.
 func runFor(t *testing.T, period time.Duration, revisions int64, d time.Duration, meanwhile func(h *history)) *history {
 	t.Helper()
-	h := &history{t: t, began: time.Now(), leading: true}
-	ctx, cancel := context.WithCancel(t.Context())
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		tasksOf(h).Compact(ctx, period, revisions)
-	}()
+	h := newHistory(t)
+	_, stop := h.start(Retention{Period: period, Revisions: revisions})
 	if meanwhile != nil {
 		meanwhile(h)
 	}
 	time.Sleep(d - time.Since(h.began))
-	synctest.Wait()
-	cancel()
-	<-done
+	stop()
 	return h
 }
 
@@ -208,4 +276,70 @@ func TestNoCompactionWhileFollowing(t *testing.T) {
 			t.Errorf("compactions at %v, want %v", h.at, want)
 		}
 	})
+}
+
+// Members that always restart within the retention compact all the same, and never too much.
+func TestRetentionOutlastsRestarts(t *testing.T) {
+	for _, life := range []time.Duration{2 * time.Minute, 50 * time.Minute} {
+		virtualtime.Test(t, func(t *testing.T) {
+			h := newHistory(t).withStore()
+			for time.Since(h.began) < 5*time.Hour {
+				_, stop := h.start(Retention{Period: time.Hour})
+				time.Sleep(life)
+				stop()
+			}
+			if behind := h.Applied().Revision - h.compacted; behind > 2*3600 {
+				t.Errorf("with lives of %v, %d s of history are kept", life, behind)
+			}
+			for i, to := range h.to {
+				if kept := h.at[i] - time.Duration(to-1)*time.Second; kept < time.Hour {
+					t.Errorf("with lives of %v, all but %v is compacted at %v", life, kept, h.at[i])
+				}
+			}
+		})
+	}
+}
+
+// A retention leaves the history that a failback needs, until the failback is over or space is short.
+func TestRetentionWaitsForFailback(t *testing.T) {
+	for name, end := range map[string]func(h *history){
+		"follow end": func(h *history) { h.failback = 0 },
+		"shortage":   func(h *history) { h.members.LeastGain = 1 },
+	} {
+		virtualtime.Test(t, func(t *testing.T) {
+			h := runFor(t, time.Hour, 0, 5*time.Hour, func(h *history) {
+				h.let(func() { h.failback = 100 })
+				time.Sleep(4*time.Hour + time.Second)
+				h.let(func() {
+					if h.compacted > h.failback {
+						t.Errorf("the failback is ended by compactions to %v", h.to)
+					}
+					end(h)
+				})
+			})
+			if h.compacted < 3*3600 || len(h.events) > 0 != (name == "shortage") {
+				t.Errorf("after %s: compactions to %v, events %v", name, h.to, h.events)
+			}
+		})
+	}
+}
+
+// The local record keeps its format, and a damaged one is not used.
+func TestCompactorRecord(t *testing.T) {
+	const golden = "01" + "0000000000000007" + "0000000000000100" + "0000000000000009" + "1a33b718"
+	h := newHistory(t).withStore()
+	c := tasksOf(h).Compactor(Retention{Unset: true})
+	c.shortage.before, c.ages.samples = 7, []revisionSample{{256, 9}, {257, 10}}
+	record := c.record()
+	if got := hex.EncodeToString(record); got != golden {
+		t.Errorf("the format has changed: %s", got)
+	}
+	for _, sound := range []bool{true, false} {
+		loaded := tasksOf(h).Compactor(Retention{Unset: true})
+		err := errors.Join(save(h.db, record), loaded.load(h.db))
+		if (err == nil) != sound || bytes.Equal(loaded.record(), c.record()) != sound {
+			t.Errorf("sound: %v; loaded: %+v, %v", sound, loaded.ages, err)
+		}
+		record[9]++
+	}
 }

@@ -15,6 +15,8 @@
 //	K4  All members compare their digests within a second after the last entry, even if no other entry follows.
 //	K5  A lease ends only if the members that must apply its end have the disk space to delete its keys. Small leases
 //	    may exceed that by a little; see space.Expiry.
+//	K6  Without a retention setting, history is compacted only while a voter is short of space, once for each shortage,
+//	    and never that of the last hour.
 //
 // Use: each task is a method of Tasks that runs until its context ends. Call it once, on a goroutine of its own.
 package leadertask
@@ -27,12 +29,15 @@ import (
 
 	"go.uber.org/zap"
 
+	"holdfast/internal/cluster/health"
 	"holdfast/internal/lib/clock"
+	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/auth"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/lease"
 	"holdfast/internal/state/machine"
 	"holdfast/internal/state/member"
+	"holdfast/internal/state/mvcc"
 	"holdfast/internal/storage/store"
 )
 
@@ -60,6 +65,14 @@ type Node interface {
 	Propose(ctx context.Context, c command.Command) (machine.Reply, error)
 	// Applied returns the store's applied record.
 	Applied() store.Applied
+	// NextLeadership returns a channel that is closed when ClusterTime next begins to report that this member leads.
+	NextLeadership() <-chan struct{}
+	// WithStore calls do while the current store is open.
+	WithStore(do func(*store.DB) error) error
+	// HistoryReports returns what the members say about compacting without a retention setting.
+	HistoryReports() health.History
+	// OlderHalf returns the compaction that discards the older half of the history, up to a limit.
+	OlderHalf(limit ident.Revision) (mvcc.Gain, error)
 	// Auth returns the users and tokens.
 	Auth() *auth.Store
 	// Members lists the members. The tasks do not need a linearizable list.

@@ -162,7 +162,7 @@ func (j *Jobs) sweep() error {
 	j.swept.Store(&sweepProgress{max(swept, before.revision), make(chan struct{})})
 	close(before.next)
 	wakeup.Signal(j.wakeMeter)
-	if goal > 0 && swept == goal {
+	if goal > before.revision && swept == goal {
 		j.c.Logger.Info("finished scheduled compaction",
 			zap.Int64("compact-revision", int64(goal)), zap.Duration("took", j.c.Clock.Now()-started))
 	}
@@ -185,6 +185,9 @@ func (j *Jobs) deleteVersions() error {
 	for err == nil {
 		work.Begin()
 		done := false
+		if err = j.dropNames(); err != nil { // first, because the step may wait for the room that they take
+			return err
+		}
 		if err = j.kv.MakeRoom(j.ctx); err == nil {
 			done, err = j.kv.CompactStep(rest)
 		}
@@ -194,7 +197,7 @@ func (j *Jobs) deleteVersions() error {
 			err = clock.Sleep(j.ctx, j.c.Clock, minNoRoomPause)
 		case err != nil:
 		case done:
-			return j.kv.MeasureDropped()
+			return cmp.Or(j.dropNames(), j.kv.MeasureDropped())
 		default:
 			err = clock.Sleep(j.ctx, j.c.Clock, j.shorten(cmp.Or(j.c.SweepPause, defaultSweepPause)))
 		}

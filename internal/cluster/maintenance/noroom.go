@@ -79,7 +79,8 @@ func (j *Jobs) Reclaimed(full bool) (bool, error) {
 		return true, nil
 	}
 	// The order matters: the end of a sweep can make work due, and the reclaimer goes on when it is no longer due.
-	swept := j.kv.Swept() && len(j.turn) == 0 // the sweeper measures what it has deleted before its turn ends
+	// The sweeper measures what it has deleted before its turn ends.
+	swept := j.kv.Swept() && !j.namesDue() && len(j.turn) == 0
 	used, err := j.kv.Space()
 	wakeup.Signal(j.wakeMeter)
 	if err != nil || !swept || used.Due || j.reclaiming.Load() {

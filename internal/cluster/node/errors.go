@@ -38,6 +38,8 @@ var (
 	ErrTimeoutConnLost = errors.New("request timed out, possibly due to connection lost")
 	// ErrBadLeaderTransferee: the member that should lead is not a voter of the cluster.
 	ErrBadLeaderTransferee = errors.New("bad leader transferee")
+	// ErrUnhealthyTransferee: the member that should lead says that it is unhealthy. The reason follows.
+	ErrUnhealthyTransferee = errors.New("the member that should lead is unhealthy")
 	// ErrTimeoutLeaderTransfer: leadership did not move in time.
 	ErrTimeoutLeaderTransfer = errors.New("request timed out, leader transfer took too long")
 	// ErrTimeoutAppliedIndex: the member did not reach the index of a linearizable read in time.

@@ -42,6 +42,8 @@ type monitor struct {
 	reported      healthEvents  // only run uses it
 	lastHeartbeat time.Duration // when the loop last made an assessment; only the loop uses it
 
+	audited atomic.Int64 // see Node.KeepNames
+
 	withdraws, dispensable, needed, peersServe, stuck atomic.Bool // as health.Monitor has last decided
 
 	mu struct {
@@ -63,6 +65,9 @@ func (m *monitor) init() {
 	m.questions = make(chan health.Handover, 1)
 	m.wake, m.turn, m.assessed = make(chan struct{}, 1), make(chan struct{}, 1), make(chan struct{}, 1)
 	m.current.Store(&publishedHealth{changed: make(chan struct{})})
+	if m.settings.AuditLog != "" {
+		m.audited.Store(1) // until the file is open, it may lack everything
+	}
 	m.mu.health = health.NewMonitor(m.self, m.settings.HeartbeatInterval, m.settings.ElectionTimeout)
 	m.mu.succession = health.NewSuccession(m.mu.health, m.settings.ElectionTimeout, m.logger)
 }
@@ -99,6 +104,22 @@ func (p *Peers) HasApplied(id ident.MemberID, index ident.Index) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.mu.health.HasApplied(id, index)
+}
+
+// sickness is health.Monitor.Sickness for any member, including this one. A CORRUPT alarm counts at once, although the
+// member that it names may not have applied it yet.
+func (m *monitor) sickness(id ident.MemberID) (reason string, faulty bool) {
+	if id == m.self {
+		v, _ := m.verdict()
+		return v.Reason(), v.Fault != health.None
+	}
+	m.mu.Lock()
+	reason, faulty = m.mu.health.Sickness(id)
+	m.mu.Unlock()
+	if !faulty && hasCorruptAlarm(m.replica, id) {
+		reason = health.Verdict{}.With(health.Quarantined, true).Reason()
+	}
+	return reason, faulty
 }
 
 // keepsUp is health.Monitor.KeepsUp.
@@ -225,7 +246,7 @@ func (m *monitor) facts() health.Facts {
 	f.Full, f.Spent, f.Ample, f.ExpiryRoom = v.DiskFull, v.Spent, v.Ample, v.ExpiryRoom
 	f.CutShort, f.Footprint = m.space.cutShort.Load(), m.space.footprint(v)
 	f.NoKeys, f.NoRoom = m.trust.keyless.Load(), m.snapshots.Shortage() != nil
-	f.Offer = m.space.ownOffer(v)
+	f.Offer, f.History = m.space.ownOffer(v), m.historyReport(v)
 	f.Steps += m.shared.current.Load().DB.StallProgress()
 	if lead := m.shared.leading.Load(); lead != nil && lead.term == s.Term {
 		f.Time, f.Settled = lead.elapsed(m.now()), m.time.settledIn(s.Term)

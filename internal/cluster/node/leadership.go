@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"time"
 
@@ -9,6 +10,7 @@ import (
 	"go.uber.org/zap"
 
 	"holdfast/internal/cluster/replica"
+	"holdfast/internal/lib/clock"
 	"holdfast/internal/lib/event"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
@@ -27,8 +29,8 @@ func hasCorruptAlarm(r *replica.Replica, id ident.MemberID) bool {
 }
 
 // TransferLeadership makes another member the leader and returns when it leads. It must be called on the leader. The
-// errors are ErrNotLeader, ErrBadLeaderTransferee if the other member is not a voter, ErrTimeoutLeaderTransfer if it
-// does not lead before ctx or the request timeout ends, and ErrStopped.
+// errors are ErrNotLeader, ErrBadLeaderTransferee if the other member is not a voter, ErrUnhealthyTransferee,
+// ErrTimeoutLeaderTransfer if it does not lead before ctx or the request timeout ends, and ErrStopped.
 func (n *Node) TransferLeadership(ctx context.Context, to ident.MemberID) error {
 	if s := n.Status(); !s.Leading {
 		return ErrNotLeader
@@ -39,6 +41,9 @@ func (n *Node) TransferLeadership(ctx context.Context, to ident.MemberID) error 
 	if to == n.Identity.Member {
 		return nil
 	}
+	if err := n.checkTransferee(ctx, to); err != nil {
+		return err
+	}
 	n.loop.run(func(l *loopState) error {
 		l.transfer(to, event.Textf("a client asked %v to hand over", n.Identity.Member))
 		return nil
@@ -48,6 +53,21 @@ func (n *Node) TransferLeadership(ctx context.Context, to ident.MemberID) error 
 		return ErrTimeoutLeaderTransfer
 	}
 	return err
+}
+
+// checkTransferee refuses a successor that is connected, but unhealthy. A handover to it would stop writes until it
+// fails, or until that member hands over again. One that has just recovered gets a second to report that.
+func (n *Node) checkTransferee(ctx context.Context, to ident.MemberID) error {
+	const patience, pause = time.Second, 50 * time.Millisecond
+	for end := n.now() + patience; ; {
+		reason, _ := n.monitor.sickness(to)
+		if _, connected := n.Transport.Active(to); reason == "" || !connected {
+			return nil // as in etcd, the handover to a member that is down times out
+		}
+		if n.now() >= end || clock.Sleep(ctx, n.Clock, pause) != nil {
+			return fmt.Errorf("%w: %s", ErrUnhealthyTransferee, reason)
+		}
+	}
 }
 
 // transferBeforeStop lets another member lead before this one stops, so that clients do not wait for an election.

@@ -244,7 +244,7 @@ func takesVote(change command.MemberChange, id ident.MemberID) bool {
 }
 
 // activity returns which members are connected, healthy, in quarantine and how far their logs reach, so that
-// member.Check can refuse an unsafe change. With strict, a change must leave a connected majority.
+// member.Check can refuse an unsafe change. With strict, a change must leave a healthy majority.
 func (l *loopState) activity(strict bool) member.Activity {
 	a := member.Activity{Leader: l.self, Peers: make(map[ident.MemberID]member.Peer),
 		Strict: strict, MaxLearners: int(l.settings.MaxLearners)}
@@ -256,6 +256,11 @@ func (l *loopState) activity(strict bool) member.Activity {
 		a.Peers[f.ID] = member.Peer{Connected: ok, Match: f.Match, Quarantined: lacksState,
 			KeepsUp: f.State == replica.Replicating && l.monitor.keepsUp(f.ID),
 			Healthy: ok && l.clock.Wall().Sub(since) >= time.Duration(member.HealthInterval)}
+	}
+	for id, p := range a.Peers {
+		reason, faulty := l.monitor.sickness(id)
+		p.Sick, p.Faulty = p.Connected && reason != "", p.Connected && faulty
+		a.Peers[id] = p
 	}
 	return a
 }

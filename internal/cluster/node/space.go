@@ -168,6 +168,7 @@ func (s *Space) measure(m *machine.Machine) *space.Disk {
 	d.NoInodes = directory.LacksInodes(s.fs, s.settings.DataDir, space.ReservedInodes)
 	if usage, err := directory.Usage(s.fs, s.settings.DataDir); err == nil {
 		d.Known, d.Free, d.Manifest = true, int64(usage.AvailBytes), db.ManifestRoom()
+		d.Total = int64(usage.TotalBytes)
 	}
 	if d.Known && !d.Covered { // whether it Covers is decided for good, so the size must be current
 		_ = s.shared.WithStore(func(db *store.DB) error {
@@ -214,6 +215,7 @@ func (s *Space) check(durable ident.Index) {
 	if v.DiskFull != d.WasFull || v.DiskFull != s.logged.DiskFull {
 		s.announce()
 	}
+	s.shared.current.Load().jobs.ShedNames()
 	s.noteAlarms()
 	s.keepCause()
 	if v.DiskFull != s.logged.DiskFull {

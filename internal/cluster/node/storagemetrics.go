@@ -22,6 +22,8 @@ func reportStorage(n *Node, r metric.Report) {
 		float64(garbage.LastingPinned()))
 	r.Gauge("holdfast_reclaim_missing_bytes", "Free disk space that the member lacks to free its garbage; usually 0.",
 		float64(n.current.Load().jobs.MissingRoom()))
+	r.Gauge("holdfast_kept_names_bytes", "Bytes of key names that outlive compactions, for backups and the audit file.",
+		float64(n.namesBytes()))
 	n.Space.reportMetrics(r)
 	for limit, f := range map[string]*spaceForecast{"disk": &n.Space.diskForecast, "quota": &n.Space.quotaForecast} {
 		r.Gauge("holdfast_space_left_seconds", "Time until the disk or the quota is full; at most a day.",

@@ -33,6 +33,7 @@ func (n *Node) runMaintenance() {
 			return
 		}
 		h.KV.Retain(mvcc.ForArchive, ident.Revision(n.kept.Load()))
+		h.KV.Retain(mvcc.ForAudit, ident.Revision(n.monitor.audited.Load()))
 		h.jobs.Run()
 		h.Release()
 	}

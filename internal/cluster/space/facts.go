@@ -54,6 +54,7 @@ type Facts struct {
 type Disk struct {
 	Known    bool // false if the file system cannot tell its free space, or if the check is switched off
 	Free     int64
+	Total    int64
 	Reserve  int64
 	NoInodes bool // fewer than ReservedInodes are free
 	WasFull  bool // Verdict.DiskFull before this measurement

@@ -36,6 +36,9 @@ type Verdict struct {
 	Urgency float64
 	// Spare is what optional data may take. It leaves twice the reserve. Below 0, the disk is short of space.
 	Spare int64
+	// Short says that history must make room; see shortage.go.
+	Short     bool
+	LeastGain int64 // 0 unless Short
 
 	SetAside  int64 // the part of the free space that is kept for deletions
 	Remainder int64 // the rest; negative if another program has taken a part of SetAside
@@ -119,6 +122,7 @@ func QuotaTarget(quota int64) int64 { return quota / 8 * 7 }
 func Decide(f *Facts) Verdict {
 	var v Verdict
 	v.judgeDisk(f)
+	v.judgeShortage(f)
 	v.judgeQuota(f)
 	excused := v.DiskFull && f.Dispensable
 	v.replacing = v.DiskFull && f.Disk != nil && f.Disk.Replacing

@@ -73,12 +73,15 @@ func (s *Set) OpenFollower(fs vfs.FS) (err error) {
 	return nil
 }
 
-// OpenCore is wiring.Open with the hooks of the features. It sets o.Events and o.Attach.
+// OpenCore is wiring.Open with the hooks of the features. It sets o.Events, o.Failback and o.Attach.
 func (s *Set) OpenCore(o wiring.Options) (*wiring.Core, error) {
 	o.OnApplied = append(slices.Clip(o.OnApplied), s.recent.OnApplied)
 	if s.Record != nil {
 		o.Events = s.Record.Report
 		o.OnApplied = append(o.OnApplied, s.recordExpiries, s.recordDeletions)
+	}
+	if s.Follower != nil {
+		o.Failback = s.Follower.FailsBackFrom
 	}
 	o.Attach = func(core *wiring.Core) error {
 		s.core = core

@@ -70,6 +70,8 @@ type Options struct {
 	// OnApplied is added to node.Config.OnApplied.
 	OnApplied []func(*machine.Pending)
 
+	// Failback is leadertask.Retention.Failback.
+	Failback func() (from ident.Revision, possible bool)
 	// Attach, if not nil, is called at the end of Open, when the node exists and does not run yet. Its error ends the
 	// start.
 	Attach func(*Core) error
@@ -156,8 +158,9 @@ type Core struct {
 	node    *node.Node
 	guard   *integrity.Guard
 
-	versions *leadertask.Versions
-	keeper   *peerlist.Keeper // nil without Options.Peers
+	compactor *leadertask.Compactor
+	versions  *leadertask.Versions
+	keeper    *peerlist.Keeper // nil without Options.Peers
 
 	minFree uint64 // disk space that must stay free, in bytes
 
@@ -327,6 +330,9 @@ func (m *Core) open() error {
 			m.o.Logger.Named("peers"))
 	}
 	m.debt.setSource(m.node.Debt)
+	period, revisions := m.config.Compaction()
+	m.compactor = m.Tasks().Compactor(leadertask.Retention{Period: period, Revisions: revisions,
+		Unset: m.config.RetentionUnset(), Failback: m.o.Failback, Events: m.o.Events})
 	if m.o.Attach != nil {
 		if err := m.o.Attach(m); err != nil {
 			return err
@@ -538,6 +544,9 @@ func (m *Core) initialCheck(ctx context.Context) error {
 // Versions returns the tracker of the machine versions of the cluster and its members.
 func (m *Core) Versions() *leadertask.Versions { return m.versions }
 
+// CompactsWhenShort is leadertask.Compactor.WhenShort.
+func (m *Core) CompactsWhenShort() bool { return m.compactor.WhenShort() }
+
 // Task is the background work of a feature.
 type Task struct {
 	// Prepare, if not nil, is called before Run. It comes after the cluster has its machine version, and before the
@@ -558,11 +567,10 @@ func (m *Core) StartTasks(features ...Task) {
 			n.Fail(err)
 		}
 	}
-	period, revisions := c.Compaction()
 	m.tasks.Go(func() { failIf(t.ExpireLeases(ctx, m.guard)) })
 	m.tasks.Go(func() { t.KeepTokens(ctx, &n.TokenUses) })
 	m.tasks.Go(func() { t.KeepAlarms(ctx, n.AlarmCheck, m.guard, &leadertask.SpaceAlarm{Node: n}) })
-	m.tasks.Go(func() { t.Compact(ctx, period, revisions) })
+	m.tasks.Go(func() { m.compactor.Run(ctx) })
 	m.tasks.Go(func() {
 		// These must finish before clients are served, and serving waits for publish.
 		m.versions.Begin(ctx)

@@ -4,12 +4,14 @@ package members
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"holdfast/internal/cli/cmdline"
@@ -130,6 +132,11 @@ func memberRemoveCommand(f *connect.Program) *cobra.Command {
 		})
 		if err == nil && listed {
 			fmt.Fprintf(cmd.ErrOrStderr(), stillListedNote, id)
+		}
+		if errors.Is(err, rpctypes.ErrUnhealthy) && terminal.IsHoldfast(cmd) {
+			return &cmdline.Error{Code: cmdline.ExitFailed, Err: rpctypes.ErrUnhealthy,
+				Hint: "Nothing was changed. A majority of the remaining voters must be healthy, and connected for 5 s. " +
+					"\"holdfast status\" names those that are not."}
 		}
 		return err
 	})

@@ -352,7 +352,7 @@ func (r *replacement) ignoreTransient(err error) error {
 	case errors.Is(err, rpctypes.ErrMemberNotLearner), errors.Is(err, rpctypes.ErrMemberNotFound):
 		// Another client, or the leader of a cluster with --peers, has taken the step. The next state shows it.
 	case errors.Is(err, rpctypes.ErrUnhealthy):
-		r.printOnce("The leader waits until enough members have been connected for some seconds.")
+		r.printOnce("The leader waits until enough members are healthy, and have been connected for some seconds.")
 	case code == codes.Unavailable, code == codes.DeadlineExceeded, errors.Is(err, context.DeadlineExceeded): // the time limit of one request
 		r.printOnce("The cluster does not answer at the moment (%v); trying again.", err)
 	default:

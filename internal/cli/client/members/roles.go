@@ -213,7 +213,7 @@ func awaitedFor(err error, names string) string {
 	case errors.Is(err, rpctypes.ErrMemberLearnerNotReady):
 		return "until each new voter (" + names + ") runs and keeps up with the leader, as \"holdfast status\" shows"
 	case errors.Is(err, rpctypes.ErrUnhealthy), errors.Is(err, rpctypes.ErrMemberNotEnoughStarted):
-		return "until a majority of the remaining voters has been connected for 5 s"
+		return "until a majority of the remaining voters is healthy, and has been connected for 5 s"
 	case errors.Is(err, rpctypes.ErrMemberNotLearner), errors.Is(err, rpctypes.ErrMemberNotFound):
 		return "until the members have stopped changing" // the next state shows what somebody else has done
 	case code == codes.Unavailable, code == codes.DeadlineExceeded, errors.Is(err, context.DeadlineExceeded):

@@ -135,7 +135,7 @@ func (w *writer) open() (err error) {
 // publish makes the state of the file visible to other goroutines. The file is complete up to a revision. Compactions
 // must keep the history after it, from which lines get their keys.
 func (w *writer) publish(revision ident.Revision) {
-	w.node.KV().Retain(mvcc.ForAudit, max(revision-1, 1))
+	w.node.KeepNames(max(revision-1, 1))
 	state := &fileState{firstLine: w.file.First(), prunable: ident.Index(max(w.file.Last().Index, 1) - 1)}
 	state.lastLine, state.chain = w.file.State()
 	w.synced.Store(state)
@@ -165,7 +165,7 @@ func (w *writer) writePending(ctx context.Context) error {
 		return err
 	}
 	if !w.node.ChangelogEnabled() {
-		w.node.KV().Retain(mvcc.ForAudit, 0) // there may be no changelog for a long time
+		w.node.KeepNames(0) // there may be no changelog for a long time
 		return nil
 	}
 	if w.inherited == nil && w.node.Applied().Position.Index <= w.read {

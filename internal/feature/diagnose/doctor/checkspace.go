@@ -92,7 +92,15 @@ func (f *facts) checkQuota(r *findingList, m *member) {
 
 // checkHistory reports a large history of a member without automatic compaction.
 func (f *facts) checkHistory(r *findingList, m *member) {
-	told, history := &m.metrics, m.status.DbSizeInUse-m.liveBytes()
+	told, history := &m.metrics, m.status.DbSizeInUse-m.liveBytes()-m.metrics.keptNames.or(0)
+	if told.whenShort.yes() {
+		// Such a cluster needs no operator. So this warns only when the compaction is near, and would be worth it.
+		worthwhile := history/2 >= max(space.LeastGain(told.diskBytes.or(0)), m.status.DbSizeInUse/8)
+		if worthwhile && m.space(false).Spare < history/2 {
+			r.add("history-will-shrink", m, "history", size(history), "free", size(told.freeBytes.value))
+		}
+		return
+	}
 	room := told.freeBytes.or(0) - told.setAside.or(0) - told.reserve.or(0)
 	if room > 0 && history > m.liveBytes() && float64(history) > f.limits.HistoryShare*float64(room+history) {
 		r.add("history-fills-disk", m, "history", size(history), "free", size(told.freeBytes.value))

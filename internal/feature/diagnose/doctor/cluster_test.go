@@ -184,7 +184,7 @@ func TestAlarms(t *testing.T) {
 }
 
 func TestContent(t *testing.T) {
-	m := single(t, "--quota-backend-bytes=1000000", "--unsafe-no-fsync")
+	m := single(t, "--quota-backend-bytes=1000000", "--unsafe-no-fsync", "--auto-compaction-retention=0")
 	client := connect(t, m.client)
 	for i := range 12 {
 		if _, err := client.Put(within(t), "k", fmt.Sprint(i)); err != nil {

@@ -194,6 +194,10 @@ var memberConditions = []condition{
 			"auto-compaction.",
 		onlyTheManual,
 		hidesAtMember("no-compaction")},
+	{"history-will-shrink", Warning,
+		"History takes {history} at {endpoint}, and {free} are free. When space is short, the cluster will discard " +
+			"the older half of it, but nothing of the last hour.",
+		"If you need that history, enlarge the disk. To choose how much is kept, see {manual}.", nil},
 	{"near-quota", Warning, "The member at {endpoint} uses {share} of its quota: {used} of {quota}.",
 		"Delete keys that are not needed, or raise --quota-backend-bytes before writes are refused.", nil},
 	{"little-disk-space", Warning, "Only {free} are free on the disk of {endpoint}.",

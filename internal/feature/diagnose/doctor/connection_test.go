@@ -294,6 +294,13 @@ func TestAdviceFitsTheCause(t *testing.T) {
 	expect(t, summary(1, "holdfast_live_bytes 1e9\nholdfast_disk_free_bytes 2e10", unchanged).Findings, "history-fills-disk",
 		"History is filling the disk of a: it takes 8.0 GB, 20 GB are free, and there is no auto-compaction.")
 	absent(t, summary(1, "holdfast_live_bytes 1e9\nholdfast_disk_free_bytes 3e10", unchanged).Findings, "history-fills-disk")
+	withNames := "holdfast_live_bytes 1e9\nholdfast_disk_free_bytes 2e10\nholdfast_kept_names_bytes 7e9"
+	absent(t, summary(1, withNames, unchanged).Findings, "history-fills-disk")
+	const byItself = "holdfast_compacts_when_short 1\nholdfast_live_bytes 1e9\nholdfast_disk_free_bytes "
+	absent(t, summary(1, byItself+"2e10", unchanged).Findings, "history-fills-disk", "history-will-shrink")
+	expect(t, summary(1, byItself+"3e9", unchanged).Findings, "history-will-shrink",
+		"History takes 8.0 GB at a, and 3.0 GB are free. When space is short, the cluster will discard the older half "+
+			"of it, but nothing of the last hour.")
 	v := summary(0, "", func(o *holdfastpb.OverviewResponse) {
 		o.Members[0].Details.Certificates = []*holdfastpb.MemberCertificate{{Peer: true, NotAfter: 1}}
 	}).Verdict

@@ -29,7 +29,7 @@ func (m *member) wayOut(v space.Verdict) string {
 	quota := m.status.DbSizeQuota
 	hasHistory := m.status.Header.Revision > m.metrics.compacted.or(0)
 	// The most that a compaction can free. If the files are smaller than the live data, DbSize does not tell.
-	history := m.status.DbSize
+	history := m.status.DbSize - m.metrics.keptNames.or(0)
 	if history > m.liveBytes() {
 		history -= m.liveBytes()
 	}

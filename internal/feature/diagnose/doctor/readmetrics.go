@@ -59,10 +59,12 @@ type metrics struct {
 	leaderChanges, archiveGaps, crashes        eventCount
 
 	syncsOff, compacts, compactsByTime tristate
+	whenShort                          tristate // the cluster compacts by itself when space is short
 	electionTimeout                    maybe[time.Duration]
 
 	freeBytes, diskBytes, reserve, liveBytes, quota maybe[int64]
 	setAside, uncovered, reclaimLacks, pinned       maybe[int64]
+	keptNames                                       maybe[int64]
 	snapshotLacks, removedBytes                     maybe[int64]
 	leasesPostponed                                 maybe[int64]
 	lacking                                         space.Cause // it counts only if uncovered is known
@@ -157,6 +159,7 @@ func readMetrics(s samples) metrics {
 
 		syncsOff:        s.flag("holdfast_setting", "name", "unsafe-no-fsync"),
 		compacts:        s.flag("holdfast_setting", "name", "auto-compaction"),
+		whenShort:       s.flag("holdfast_compacts_when_short"),
 		compactsByTime:  s.flag("holdfast_setting", "name", "auto-compaction-retention"),
 		electionTimeout: s.duration("holdfast_setting", "name", "election-timeout"),
 		reserve:         s.integer("holdfast_setting", "name", "min-free-bytes"),
@@ -171,6 +174,7 @@ func readMetrics(s samples) metrics {
 		snapshotLacks:   s.integer("holdfast_snapshot_missing_bytes"),
 		removedBytes:    s.integer("holdfast_snapshot_removed_bytes"),
 		pinned:          s.integer("holdfast_pinned_bytes"),
+		keptNames:       s.integer("holdfast_kept_names_bytes"),
 		leasesPostponed: s.integer("holdfast_leases_postponed"),
 		diskLeft:        s.duration("holdfast_space_left_seconds", "limit", "disk"),
 		quotaLeft:       s.duration("holdfast_space_left_seconds", "limit", "quota"),

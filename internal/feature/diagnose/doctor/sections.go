@@ -66,6 +66,7 @@ var sections = []struct {
 	{"operations/sites.md#lose-the-main-site", []string{"old-site-runs", "one-voter"}},
 	{"operations/install.md#three-machines", []string{
 		"advertised-localhost", "peer-localhost", "advertised-unreachable", "secret-readable"}},
+	{"operations/disk-space.md#when-no-retention-is-set", []string{"history-will-shrink"}},
 	{"operations/install.md#production-checklist", []string{"clocks-apart", "no-compaction"}},
 	{"operations/install.md#what-is-where", []string{
 		"no-directory", "not-a-directory", "directory-unreadable", "directory-in-use", "directory-open",

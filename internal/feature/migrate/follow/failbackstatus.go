@@ -10,6 +10,7 @@ import (
 
 	"holdfast/internal/config"
 	"holdfast/internal/holdfastpb"
+	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/machine"
 )
 
@@ -52,6 +53,13 @@ func (f *Follower) failbackStatus(now *machine.Following) *holdfastpb.FollowWayB
 		return nil
 	}
 	return w
+}
+
+// FailsBackFrom returns the revision of the etcd to which the keys can be moved back, if there is one. A failback needs
+// the history after it.
+func (f *Follower) FailsBackFrom() (revision ident.Revision, possible bool) {
+	w := f.failbackStatus(f.Node.Following())
+	return ident.Revision(w.GetRevision()), w.GetOpen()
 }
 
 // returnFlags returns the flags with which "follow return" reaches the source as this member does.

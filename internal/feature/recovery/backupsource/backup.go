@@ -62,7 +62,8 @@ func (b *Backup) SameCluster(mark uint64) bool {
 const (
 	backupOfOther = "the cluster does not know the last backup: it was restored or rolled back since, or hundreds of other backups were taken"
 	backupPurged  = "the member was purged or has received a snapshot since the last backup, which may hold deleted values"
-	backupTooOld  = "more history was compacted since the last backup than is retained for backups"
+	backupTooOld  = "more history was compacted since the last backup than is retained for backups, " +
+		"or the member was short of disk space"
 )
 
 // Open opens a view of the store for a backup. With since, the backup is incremental if the store continues that
