@@ -151,7 +151,8 @@ func endsOf(file *os.File) string {
 	if err != nil {
 		return ""
 	}
-	tail := max(endBytes, info.Size()-endBytes)
-	text, _ := io.ReadAll(io.MultiReader(io.NewSectionReader(file, 0, endBytes), io.NewSectionReader(file, tail, endBytes)))
+	head := io.NewSectionReader(file, 0, endBytes)
+	tail := io.NewSectionReader(file, max(endBytes, info.Size()-endBytes), endBytes)
+	text, _ := io.ReadAll(io.MultiReader(head, tail))
 	return string(text)
 }

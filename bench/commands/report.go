@@ -56,8 +56,8 @@ func marks(r row, fewer, full cost) (marked []string) {
 // print prints the table and the aims, and returns the number of marked rows.
 func (r report) print(out io.Writer) (marked int) {
 	fmt.Fprintf(out, "\n%s: %d keys, %s\n", r.input.name, r.input.keys, r.input.about)
-	fmt.Fprint(out, "Times are in seconds, and peak memory in MiB. \"tenth\" has a tenth of the keys, and \"all\" is the "+
-		"CPU time of the command and the member.\n\n")
+	fmt.Fprint(out, "Times are in seconds, and peak memory in MiB. \"tenth\" has a tenth of the keys, "+
+		"and \"all\" is the CPU time of the command and the member.\n\n")
 	table := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(table, "row\ttime\tCPU\tpeak\tmember's CPU\tpeak\ttenth: time\tall\tpeak\tetcd: time\tall\tpeak\t")
 	for _, row := range rows {
@@ -69,8 +69,8 @@ func (r report) print(out io.Writer) (marked int) {
 		if len(found) > 0 {
 			marked++
 		}
-		fmt.Fprintf(table, "%s\t%.2f\t%.2f\t%s\t%.2f\t%s\t%s\t%s\t%s\n", row.name, full.time.Seconds(), full.cpu.Seconds(),
-			mebibytes(full.peak), full.memberCPU.Seconds(), mebibytes(full.memberPeak),
+		fmt.Fprintf(table, "%s\t%.2f\t%.2f\t%s\t%.2f\t%s\t%s\t%s\t%s\n", row.name, full.time.Seconds(),
+			full.cpu.Seconds(), mebibytes(full.peak), full.memberCPU.Seconds(), mebibytes(full.memberPeak),
 			shortCells(r.fewer, row.name), shortCells(r.etcd, row.name), strings.Join(found, ", "))
 	}
 	_ = table.Flush()

@@ -21,7 +21,8 @@ import (
 // logins returns how many logins the member has answered.
 func (m *sharedMember) logins() int {
 	metrics := servertest.Page(m.t, servertest.Within(m.t), m.endpoint+"/metrics")
-	line := regexp.MustCompile(`grpc_server_started_total\{grpc_method="Authenticate".*\} (\d+)`).FindStringSubmatch(metrics)
+	counter := regexp.MustCompile(`grpc_server_started_total\{grpc_method="Authenticate".*\} (\d+)`)
+	line := counter.FindStringSubmatch(metrics)
 	if line == nil {
 		m.t.Fatal("the metrics count no logins")
 	}

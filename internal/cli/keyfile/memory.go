@@ -41,7 +41,8 @@ func checkMemory() error {
 	samples := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/gomemlimit:bytes"}}
 	metrics.Read(samples)
 	if live, limit := samples[0].Value.Uint64(), samples[1].Value.Uint64(); live > limit/4*3 {
-		return fmt.Errorf("it has too many keys for %d MiB of memory: split it, or allow more, for example with GOMEMLIMIT=%dMiB", limit>>20, limit>>20*4)
+		return fmt.Errorf("it has too many keys for %d MiB of memory: split it, or allow more, "+
+			"for example with GOMEMLIMIT=%dMiB", limit>>20, limit>>20*4)
 	}
 	return nil
 }

@@ -126,8 +126,9 @@ func (w *keyWriter) commitNested(ctx context.Context, writes []*keyWrite) error 
 		w.maxKeys = defaultMaxTxnOps
 		return w.commitEach(ctx, slices.Collect(slices.Chunk(writes, defaultMaxTxnOps)))
 	}
+	// All groups are recorded before any is repeated, so that no later error hides written keys from the undo.
 	var failed [][]*keyWrite
-	for i, response := range r.Txn().Responses { // all are recorded first, so that no later error hides them from the undo
+	for i, response := range r.Txn().Responses {
 		if response.GetResponseTxn().GetSucceeded() {
 			w.record(r.Txn().Header.Revision, groups[i]...)
 		} else {
