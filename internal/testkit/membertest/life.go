@@ -17,6 +17,7 @@ import (
 	"go.uber.org/zap/zaptest/observer"
 
 	"holdfast/internal/daemon"
+	"holdfast/internal/testkit/fakedisk"
 	"holdfast/internal/testkit/hardware"
 	"holdfast/internal/testkit/memnet"
 	"holdfast/internal/testkit/seed"
@@ -164,12 +165,18 @@ func (m *Member) Kill() {
 }
 
 // PowerCut is like Kill, but the disk keeps only a random half of what was not synced. FS must be
-// the one from Cluster.Add. A machine without power also sends nothing: cut its links first for that.
+// the one from Cluster.Add, or a fake disk. A machine without power also sends nothing: cut its links first for that.
 func (m *Member) PowerCut() {
 	m.life.closeSockets()
 	// The files take a varying number of draws, which must not shift the later choices of the test.
-	random := rand.New(rand.NewPCG(seed.Rand(m.t).Uint64(), 0))
-	left := m.FS.(*vfs.MemFS).CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: 50, RNG: random})
+	draw := seed.Rand(m.t).Uint64()
+	var left vfs.FS
+	if disk, ok := m.FS.(*fakedisk.Disk); ok {
+		left = disk.Cut(50, draw)
+	} else {
+		kept := vfs.CrashCloneCfg{UnsyncedDataPercent: 50, RNG: rand.New(rand.NewPCG(draw, 0))}
+		left = m.FS.(*vfs.MemFS).CrashClone(kept)
+	}
 	m.Kill()
 	m.FS = left
 }
