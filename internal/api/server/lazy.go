@@ -146,7 +146,7 @@ func (all *largeAnswers) prepareAnswer(ctx context.Context, a *answer) (*answer,
 	if a.lazy.reserved > 0 {
 		minReadTime = all.readTime(a.lazy.size)
 	}
-	a.lazy.ends = append(a.lazy.ends, all.startReadDeadline(ctx, minReadTime))
+	a.lazy.ends = append(a.lazy.ends, all.startViewDeadline(ctx, minReadTime))
 	return a, nil
 }
 

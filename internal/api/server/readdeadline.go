@@ -43,6 +43,21 @@ func (all *largeAnswers) readTime(size int) time.Duration {
 // stream is tried first. The connection is closed if that is not possible, as with grpc-go and HTTP/1, or if the
 // response is stuck in a write to the socket.
 func (all *largeAnswers) startReadDeadline(ctx context.Context, minTime time.Duration) (markRead func()) {
+	return all.endLateReader(ctx, minTime, minTime, func() bool { return false })
+}
+
+// startViewDeadline is startReadDeadline for a response that holds a view of the store. It also ends the call soon after
+// the member has begun to refuse its data. The rest of the response would fail anyway, and the member may have given
+// up that store, and wait for its disk space.
+func (all *largeAnswers) startViewDeadline(ctx context.Context, minTime time.Duration) (markRead func()) {
+	return all.endLateReader(ctx, min(minTime, all.s.o.ReadTime/10), minTime, all.s.refusesData)
+}
+
+// endLateReader is startReadDeadline. It first looks at the call after firstLook, and from then on also ends it if it
+// is void.
+func (all *largeAnswers) endLateReader(
+	ctx context.Context, firstLook, minTime time.Duration, void func() bool,
+) (markRead func()) {
 	var (
 		mu          sync.Mutex
 		timer       *time.Timer
@@ -56,7 +71,9 @@ func (all *largeAnswers) startReadDeadline(ctx context.Context, minTime time.Dur
 			defer mu.Unlock()
 			return !done
 		}
-		if _, othersWait := all.s.node.KV().AnswerBudget(); !othersWait && time.Since(began) < all.s.o.Settings.ViewMaxAge {
+		_, othersWait := all.s.node.KV().AnswerBudget()
+		age := time.Since(began)
+		if inTime := age < minTime || !othersWait && age < all.s.o.Settings.ViewMaxAge; inTime && !void() {
 			timer.Reset(all.s.o.ReadTime / 10)
 			mu.Unlock()
 			return false
@@ -65,12 +82,12 @@ func (all *largeAnswers) startReadDeadline(ctx context.Context, minTime time.Dur
 		timer.Reset(all.s.o.ReadTime / 2)
 		mu.Unlock() // the reset frees the answer, which calls markRead
 		all.s.log.Warn("canceling a call: the client did not read a large response in time",
-			zap.String("remote", listener.RemoteAddress(ctx)), zap.Duration("after", time.Since(began)))
+			zap.String("remote", listener.RemoteAddress(ctx)), zap.Duration("after", age))
 		return !grpcserver.Reset(ctx)
 	}
 	mu.Lock()
 	defer mu.Unlock()
-	timer = time.AfterFunc(minTime, func() {
+	timer = time.AfterFunc(firstLook, func() {
 		if conn, ok := listener.FromContext(ctx); overdue() && ok {
 			_ = conn.Close()
 		}

@@ -67,6 +67,9 @@ func (s *Shortage) Error() string {
 	return text + describeRemoved(s.Removed)
 }
 
+// errOldStoreStays refuses a snapshot that will have room within moments. So it asks for none.
+var errOldStoreStays = fmt.Errorf("%w until the store that this member has given up is removed", snapshot.ErrNoRoom)
+
 // describeRemoved returns the clause that names the size of removed/, or "" if that is empty.
 func describeRemoved(bytes int64) string {
 	if bytes == 0 {
@@ -179,7 +182,7 @@ func (in *Incoming) checkRoom(ranOut bool) error {
 	// Nothing is given up for a mere attempt, so here an inexact size counts in full.
 	s.FitsInPlace = r.c.KeyBytes() >= max(missing, -slack) && free >= int64(r.c.Reserve/placeholderShare)
 	if r.c.Keyless() && r.c.Stores.retired.Load() > 0 && !ranOut {
-		return s // the store that it has given up is not removed yet
+		return errOldStoreStays
 	}
 	if in.At.Index > s.commit || r.c.Keyless() { // otherwise it is for a repair, and the member lacks no entry
 		r.shortage.Store(s)
