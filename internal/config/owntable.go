@@ -134,8 +134,8 @@ func (c *Config) holdfastSettings() []Setting {
 		boolean(&c.Dictionaries, "dictionaries", "true").
 			help("Compress values with dictionaries of the text that three or more keys have in common. A dictionary keeps that text after the keys are deleted, until defrag --purge. With false, the member stores new values as they are, and defrag --purge removes its dictionaries."),
 		size(&c.MinFreeBytes, "min-free-bytes", "256MiB").between(0, 1<<46).
-			help("Free disk space below which puts are refused, so that flushes and compactions still fit. "+
-				"The space that deleting all keys would take is kept free on top of it. "+
+			help("Free disk space below which puts are refused, so that the log and flushes still fit. "+
+				"The space for deleting all keys, and for merging files, is kept free on top of it. "+
 				"By default a disk below 2 GiB keeps an eighth free, and at least 16 MiB. "+
 				"0 switches the check off: a member whose disk is then full stops, and starts again only when there "+
 				"is free space."),

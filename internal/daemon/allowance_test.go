@@ -14,6 +14,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"holdfast/internal/holdfastpb"
+	"holdfast/internal/testkit/fakedisk"
 	"holdfast/internal/testkit/membertest"
 )
 
@@ -140,10 +141,10 @@ func TestSmallWritesOnFullDisk(t *testing.T) {
 		for range 5 {
 			written += leakUntilRefused(t, culprit, 30_000, func(i int) string {
 				// The disk must show each write before the store flushes it, or that write would count as free.
-				full.FS.(*gaugedDisk).free.Store(uint64(reserve - 1 - 2*(written+i*30_000)))
+				diskOf(full).Show(int64(reserve - 1 - 2*(written+i*30_000)))
 				return "rewritten"
 			})
-			setRoom(uint64(reserve-1-2*written), full)
+			setRoom(int64(reserve-1-2*written), full)
 			time.Sleep(10 * time.Second)
 		}
 		if written < reserve/32 || written > reserve/16 {
@@ -171,7 +172,7 @@ func TestWarnsBeforeSpaceRunsOut(t *testing.T) {
 	membertest.Virtual(t, func(t *testing.T) {
 		c := membertest.NewCluster(t, 1, append([]string{"--quota-backend-bytes=2000000"}, defaultTimeouts...)...)
 		m := c.Members[0]
-		m.FS = &gaugedDisk{FS: m.FS}
+		m.FS = fakedisk.Over(m.FS, fakedisk.Large)
 		setRoom(ampleRoom, m)
 		c.Start(m)
 		client := c.Client(m)
@@ -185,7 +186,7 @@ func TestWarnsBeforeSpaceRunsOut(t *testing.T) {
 		for i := range 70 {
 			c.Put(client, fmt.Sprint("/app/leak/", i), strings.Repeat("x", 5000))
 			c.Put(client, "/app/busy/a", strings.Repeat("x", 20_000))
-			setRoom(ampleRoom/200*uint64(200-i), m)
+			setRoom(ampleRoom/200*int64(200-i), m)
 		}
 		warnings := m.Logs.FilterMessageSnippet("space is running out").All()
 		for _, w := range warnings {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"net"
 	"net/http"
 	"regexp"
 	"strings"
@@ -13,8 +14,11 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/dustin/go-humanize"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
 	"holdfast/internal/cluster/health"
@@ -22,6 +26,7 @@ import (
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/crypt/crypttest"
 	"holdfast/internal/storage/store"
+	"holdfast/internal/testkit/fakedisk"
 	"holdfast/internal/testkit/membertest"
 	"holdfast/internal/testkit/servertest"
 )
@@ -62,7 +67,7 @@ func absentMemberReturns(t *testing.T, round int) {
 	case "stop":
 		away.Stop()
 	case "power cut":
-		c.cutPower(away)
+		away.PowerCut()
 	case "cut links":
 		c.Isolate(away)
 	case "lost disk":
@@ -87,11 +92,11 @@ func absentMemberReturns(t *testing.T, round int) {
 		switch c.random.IntN(3) {
 		case 0:
 			t.Log("the receiver loses power")
-			c.cutPower(away)
+			away.PowerCut()
 			away.Launch()
 		case 1:
 			t.Log("the sender loses power")
-			c.cutPower(sender)
+			sender.PowerCut()
 			c.Start(sender)
 		case 2:
 			t.Log("keys are deleted")
@@ -130,8 +135,8 @@ func second[T any](_ T, err error) error { return err }
 
 // startWithStaleMember returns a cluster whose disks have no room for a second store. One follower is cut off, and
 // needs a snapshot.
-func startWithStaleMember(t *testing.T, members int) (c *equalDisks, stale *membertest.Member) {
-	c = startOnEqualDisks(t, members)
+func startWithStaleMember(t *testing.T, members int, flags ...string) (c *equalDisks, stale *membertest.Member) {
+	c = startOnEqualDisks(t, members, flags...)
 	c.valueBytes = 50_000
 	c.fill(52)
 	stale = c.Others(c.Leader())[0]
@@ -193,6 +198,52 @@ func TestKeylessMember(t *testing.T) {
 	})
 }
 
+// stoppingReader is a connection that reads about so many bytes, and then nothing until its test has ended.
+type stoppingReader struct {
+	net.Conn
+	left  int
+	ended <-chan struct{}
+}
+
+func (r *stoppingReader) Read(p []byte) (int, error) {
+	if r.left <= 0 {
+		<-r.ended
+	}
+	n, err := r.Conn.Read(p)
+	r.left -= n
+	return n, err
+}
+
+// A client that has stopped reading a large response does not keep the store that its member gives up. So the member
+// catches up at once.
+func TestGivingUpAStoreEndsItsReaders(t *testing.T) {
+	membertest.Virtual(t, func(t *testing.T) {
+		c, stale := startWithStaleMember(t, 3, "--answer-budget-bytes=2MiB") // a list does not fit into memory
+		dial := func(ctx context.Context, address string) (net.Conn, error) {
+			conn, err := membertest.Dialer(t)(ctx, "tcp", address)
+			return &stoppingReader{Conn: conn, left: 100_000, ended: t.Context().Done()}, err
+		}
+		conn, err := grpc.NewClient("passthrough:"+stale.ClientAddress, grpc.WithContextDialer(dial),
+			grpc.WithTransportCredentials(insecure.NewCredentials()))
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = conn.Close() })
+		list := &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}, Serializable: true}
+		go func() { _, _ = pb.NewKVClient(conn).Range(t.Context(), list, grpc.MaxCallRecvMsgSize(1<<30)) }()
+		db := stale.Node().Replica.Machine().DB()
+		c.await("the response holds a view", func() bool { return db.Metrics().Snapshots.Count > 0 })
+		c.Net.HealAll()
+		c.await("the member gives up its store", stale.Node().Keyless)
+		for began := time.Now(); stale.Node().Keyless(); time.Sleep(100 * time.Millisecond) {
+			if time.Since(began) > 30*time.Second {
+				t.Fatal("the member stays keyless")
+			}
+		}
+		c.verify(stale)
+	})
+}
+
 // TestStaleMembersKeepTheirStores lets two of five members return while one of the other three is down. Each of them
 // makes a majority for the other, but a stale one. Neither may delete anything, and both must say so.
 func TestStaleMembersKeepTheirStores(t *testing.T) {
@@ -222,7 +273,7 @@ func TestStaleMembersKeepTheirStores(t *testing.T) {
 		}
 
 		// With the space that one of them names, it catches up beside its store. The other then has its majority.
-		diskOf(stale[0]).size.Add(stale[0].Node().Snapshots.Shortage().Missing)
+		diskOf(stale[0]).Take(-stale[0].Node().Snapshots.Shortage().Missing)
 		c.verify(stale[0])
 		c.verify(stale[1])
 		if gaveUpStore(stale[0]) || !gaveUpStore(stale[1]) {
@@ -240,7 +291,7 @@ func TestNewcomerAsksForItsReserveToo(t *testing.T) {
 		c.fill(52)
 		newcomer := c.replaceDisk(c.Others(c.Leader())[0])
 		c.outrun(newcomer)
-		diskOf(newcomer).size.Store(equalDiskBytes / 2)
+		diskOf(newcomer).Resize(equalDiskBytes / 2)
 		newcomer.Launch()
 		var advice []string
 		c.await("the newcomer names the missing space", func() bool {
@@ -252,7 +303,7 @@ func TestNewcomerAsksForItsReserveToo(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		diskOf(newcomer).size.Add(int64(missing))
+		diskOf(newcomer).Take(-int64(missing))
 		c.verify(newcomer)
 		time.Sleep(time.Minute)
 		if v := newcomer.Node().Space.Verdict(); v.DiskFull || c.add() {
@@ -276,7 +327,7 @@ func TestStoreIsKeptForUnreadableKeys(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		f, err := diskOf(third).mem.OpenReadWrite(tables[0].Path, vfs.WriteCategoryUnspecified)
+		f, err := diskOf(third).OpenReadWrite(tables[0].Path, vfs.WriteCategoryUnspecified)
 		if err == nil {
 			_, err = f.WriteAt([]byte("damage"), 10)
 			err = errors.Join(err, f.Close())
@@ -303,9 +354,9 @@ func TestDivergedMemberKeepsItsStore(t *testing.T) {
 		c.fill(52)
 		newest := c.Leader()
 		older := c.Others(newest)
-		var copies []*vfs.MemFS
+		var copies []*fakedisk.Disk
 		for _, m := range older {
-			copies = append(copies, diskOf(m).mem.CrashClone(vfs.CrashCloneCfg{}))
+			copies = append(copies, diskOf(m).Cut(0, 0))
 		}
 		for range 3 {
 			c.Put(c.client, "only in the newest copy", "")
@@ -313,7 +364,7 @@ func TestDivergedMemberKeepsItsStore(t *testing.T) {
 		c.Isolate(newest)
 		for i, m := range older {
 			m.Kill()
-			m.FS = newWholeDisk(copies[i], equalDiskBytes)
+			m.FS = copies[i]
 		}
 		c.Start(older...)
 		c.outrun(newest)
@@ -339,7 +390,7 @@ func TestKeylessMemberAsksByItself(t *testing.T) {
 		stale, second := c.Others(first)[0], c.Others(first)[1]
 		second.Stop()
 		second.Config.CatchUpEntries, second.Options.Sizes.KeepLogBytes = 5000, 1<<30
-		diskOf(second).size.Store(1 << 30)
+		diskOf(second).Resize(1 << 30)
 		c.Start(second)
 		missed := stale.Node().Replica.Log().LastIndex()
 		stale.Stop()
@@ -351,18 +402,18 @@ func TestKeylessMemberAsksByItself(t *testing.T) {
 		stale.Launch()
 		c.await("the member gives up its store", func() bool { return gaveUpStore(stale) })
 		first.Kill()
-		c.cutPower(stale)
+		stale.PowerCut()
 		stale.Launch()
 		// The power cut may have brought the old store back. The start removes it, and asks for a snapshot a second later.
 		time.Sleep(500 * time.Millisecond)
-		diskOf(stale).size.Store(diskOf(stale).used() + 2*tightReserve)
+		diskOf(stale).Leave(2 * tightReserve)
 		c.await("the member lacks room", func() bool { return logged(stale, "abandoned a snapshot") })
 		c.Put(c.Client(second), "needs both members", "")
 		code, page := membertest.Get(t, "http://"+stale.PeerAddress+"/peers")
 		if code != http.StatusOK || strings.Contains(page, "noRoom") {
 			t.Errorf("the member answers a survey with %d %s", code, page)
 		}
-		diskOf(stale).size.Store(equalDiskBytes)
+		diskOf(stale).Leave(equalDiskBytes - diskOf(stale).Used(""))
 		c.verify(stale)
 		if c.Leader(second, stale) != second || gaveUpStore(stale) {
 			t.Error("the member leads, or has started with its store")
@@ -377,13 +428,12 @@ func TestPowerCutsWhileGivingUpAStore(t *testing.T) {
 	membertest.Virtual(t, func(t *testing.T) {
 		c, stale := startWithStaleMember(t, 3)
 		keys, d := int64(len(c.ledger)), diskOf(stale)
-		images := make(chan *vfs.MemFS, 100)
-		d.onRename.Store(new(func(name string) {
+		images := make(chan *fakedisk.Disk, 100)
+		d.OnRename(func(name string) {
 			if name == "data/QUARANTINE" || name == "data/STORE" {
-				unsynced := vfs.CrashCloneCfg{UnsyncedDataPercent: 100, RNG: rand.New(rand.NewPCG(1, 1))}
-				images <- d.mem.CrashClone(unsynced)
+				images <- d.Cut(100, 1)
 			}
-		}))
+		})
 		c.Net.HealAll()
 		c.verify(stale)
 		if len(images) != 6 {
@@ -395,7 +445,7 @@ func TestPowerCutsWhileGivingUpAStore(t *testing.T) {
 			for _, m := range c.Others(stale) {
 				m.Stop()
 			}
-			stale.FS = newWholeDisk(<-images, equalDiskBytes)
+			stale.FS = <-images
 			stale.Launch()
 			time.Sleep(10 * time.Second)
 			if keyless := step == 3 || step == 4; stale.Starting() != keyless {
@@ -421,7 +471,7 @@ func TestFullMemberReturnsAfterDeletions(t *testing.T) {
 		c.fill(100)
 		full := c.Others(c.Leader())[0]
 		full.Stop()
-		diskOf(full).size.Store(diskOf(full).used() + tightReserve/2) // as if it had been the first to fill up
+		diskOf(full).Leave(tightReserve / 2) // as if it had been the first to fill up
 		c.client = c.Client(c.Others(full)...)
 		c.remove(len(c.ledger) / 5)
 		c.await("the alarms end", func() bool { return len(c.Leader().Node().Alarms()) == 0 })

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
-	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
@@ -18,6 +17,7 @@ import (
 	"holdfast/internal/feature/diagnose/doctor"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/storage/store"
+	"holdfast/internal/testkit/fakedisk"
 	"holdfast/internal/testkit/membertest"
 )
 
@@ -70,7 +70,7 @@ func TestDeletionOfAllKeysFits(t *testing.T) {
 	for _, length := range []int{30, 400} {
 		membertest.RunVirtual(t, fmt.Sprint("length ", length), func(t *testing.T) {
 			m, noise := startTight(t), rand.NewChaCha8([32]byte{})
-			m.disk.size.Store(6 * tightReserve)
+			m.disk.Leave(6 * tightReserve)
 			lease := grantLease(t, m.client, 1e6)
 			for refusals := 0; refusals < 3; time.Sleep(10 * time.Millisecond) {
 				if err := putKeys(t, m.client, noise, length, lease); errors.Is(err, rpctypes.ErrNoSpace) {
@@ -81,18 +81,18 @@ func TestDeletionOfAllKeysFits(t *testing.T) {
 				}
 			}
 			m.startOn(m.disk) // flushes the store
-			var image atomic.Pointer[vfs.MemFS]
+			var image atomic.Pointer[fakedisk.Disk]
 			// Each power cut comes when three quarters of the keys are deleted. The next start deletes them again.
 			keys := m.member.Node().Applied().LiveKeys
 			for attempt := range 4 {
 				disk := m.disk
 				if attempt > 0 {
-					disk = newStoreDisk(image.Swap(nil), m.disk.size.Load())
+					disk = image.Swap(nil)
 				}
 				spills := int64(0)
 				m.spilled = func() {
 					if spills++; spills == keys*int64(3*length+70)/(tightReserve/16)*3/4 {
-						image.Store(disk.mem.CrashClone(vfs.CrashCloneCfg{}))
+						image.Store(disk.Cut(0, 0))
 					}
 				}
 				m.startOn(disk)
@@ -101,7 +101,7 @@ func TestDeletionOfAllKeysFits(t *testing.T) {
 					m.check(err)
 				}
 				time.Sleep(5 * time.Second)
-				if leastFree, _ := disk.results(); leastFree < tightReserve/8 || image.Load() == nil {
+				if leastFree := disk.LeastFree(); leastFree < tightReserve/8 || image.Load() == nil {
 					t.Fatalf("attempt %d left %d bytes free, and spilled %d times", attempt, leastFree, spills)
 				}
 			}

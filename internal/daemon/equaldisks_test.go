@@ -6,16 +6,14 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
-	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"holdfast/internal/daemon/wiring"
+	"holdfast/internal/testkit/fakedisk"
 	"holdfast/internal/testkit/membertest"
 	"holdfast/internal/testkit/seed"
 )
@@ -23,60 +21,10 @@ import (
 // equalDiskBytes is eight times the reserve, as on a disk of 2 GiB.
 const equalDiskBytes = 8 * tightReserve
 
-// wholeDisk is a disk in memory on which all files take space.
-type wholeDisk struct {
-	vfs.FS
-	mem      *vfs.MemFS
-	size     atomic.Int64
-	overfull atomic.Bool // the files have exceeded the size at a sync
-	// onRename, if not nil, is called before and after a file is replaced.
-	onRename atomic.Pointer[func(name string)]
-}
+// storeFiles begins the paths of the files of all stores of a member.
+const storeFiles = "data/store"
 
-func newWholeDisk(mem *vfs.MemFS, size int64) *wholeDisk {
-	d := &wholeDisk{mem: mem}
-	d.size.Store(size)
-	d.FS = errorfs.Wrap(mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
-		if isSync(op) && strings.HasPrefix(op.Path, "data/store") && d.used() > d.size.Load() {
-			d.overfull.Store(true)
-		}
-		return nil
-	}))
-	return d
-}
-
-func diskOf(m *membertest.Member) *wholeDisk { return m.FS.(*wholeDisk) }
-
-func (d *wholeDisk) used() int64 { return d.usedBelow("data") }
-
-func (d *wholeDisk) usedBelow(dir string) int64 {
-	var files, incoming int64 // the tables of a snapshot are linked into its store, and then take their space once
-	names, _ := d.mem.List(dir)
-	for _, name := range names {
-		switch info, err := d.mem.Stat(dir + "/" + name); {
-		case err != nil:
-		case name == "incoming":
-			incoming = d.usedBelow(dir + "/" + name)
-		case info.IsDir():
-			files += d.usedBelow(dir + "/" + name)
-		default:
-			files += info.Size()
-		}
-	}
-	return max(files, incoming)
-}
-
-func (d *wholeDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
-	return vfs.DiskUsage{AvailBytes: uint64(max(d.size.Load()-d.used(), 0)), TotalBytes: uint64(d.size.Load())}, nil
-}
-
-func (d *wholeDisk) Rename(from, to string) error {
-	if hook := d.onRename.Load(); hook != nil {
-		(*hook)(to)
-		defer (*hook)(to)
-	}
-	return d.FS.Rename(from, to)
-}
+func diskOf(m *membertest.Member) *fakedisk.Disk { return m.FS.(*fakedisk.Disk) }
 
 // equalDisks is a cluster on equal small disks, with a ledger of its keys.
 type equalDisks struct {
@@ -109,21 +57,12 @@ func startOnEqualDisks(t *testing.T, members int, flags ...string) *equalDisks {
 }
 
 func (c *equalDisks) giveDisk(m *membertest.Member) {
-	m.FS = newWholeDisk(vfs.NewCrashableMem(), equalDiskBytes)
+	m.FS = fakedisk.New(equalDiskBytes)
 	m.Options.Sizes = wiring.Sizes{
 		SegmentBytes: tightReserve / 16, MemTableBytes: tightReserve / 16, SpillBytes: tightReserve / 16,
 		FlushLogBytes: tightReserve / 4, LevelBytes: tightReserve / 4, KeepLogBytes: tightReserve,
 		SnapshotTables: tightReserve / 4,
 	}
-}
-
-// cutPower ends a member, and leaves half of what it has not synced.
-func (c *equalDisks) cutPower(m *membertest.Member) {
-	d := diskOf(m)
-	m.FS = d.mem
-	m.PowerCut()
-	m.FS = newWholeDisk(m.FS.(*vfs.MemFS), d.size.Load())
-	diskOf(m).overfull.Store(d.overfull.Load())
 }
 
 // commit repeats a transaction until it is applied or refused for space. Its operations can be repeated.
@@ -239,7 +178,7 @@ func (c *equalDisks) verify(m *membertest.Member) {
 			c.T.Fatalf("%s has a wrong value of %s", m.Name, kv.Key)
 		}
 	}
-	if diskOf(m).overfull.Load() {
+	if diskOf(m).Refused(storeFiles) {
 		c.T.Errorf("the files of %s have exceeded its disk", m.Name)
 	}
 	if _, err := diskOf(m).Stat("data/QUARANTINE"); err == nil || m.Node().HasCorruptAlarm(m.Node().MemberID()) {

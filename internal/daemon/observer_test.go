@@ -19,6 +19,7 @@ import (
 	"holdfast/internal/feature/recovery/takeover"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/storage/datadir"
+	"holdfast/internal/testkit/fakedisk"
 	"holdfast/internal/testkit/membertest"
 	"holdfast/internal/testkit/servertest"
 )
@@ -248,7 +249,7 @@ func TestLogForObserverIsBounded(t *testing.T) {
 		voter, observer := c.main[0], c.second[0]
 		c.end(c.Members...)
 		voter.Options.Sizes = wiring.Sizes{SegmentBytes: 128 << 10, FlushLogBytes: 128 << 10, KeepLogBytes: 256 << 10}
-		observer.FS = &gaugedDisk{FS: observer.FS}
+		observer.FS = fakedisk.Over(observer.FS, fakedisk.Large)
 		setRoom(noRoom, observer)
 		c.Start(c.Members...)
 		client := c.Client(voter)

@@ -8,7 +8,6 @@ import (
 	"os"
 	"os/exec"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -17,26 +16,17 @@ import (
 
 	"holdfast/internal/cluster/health"
 	"holdfast/internal/daemon/wiring"
+	"holdfast/internal/testkit/fakedisk"
 	"holdfast/internal/testkit/membertest"
 )
-
-// gaugedDisk reports the free space that a test sets.
-type gaugedDisk struct {
-	vfs.FS
-	free atomic.Uint64
-}
-
-func (d *gaugedDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
-	return vfs.DiskUsage{AvailBytes: d.free.Load(), TotalBytes: ampleRoom}, nil
-}
 
 // Amounts of free space. The reserve is 256 MiB.
 const ampleRoom, littleRoom, noRoom = 1 << 40, 400 << 20, 10 << 20
 
 // setRoom sets the free space of members of startWithDisks, and waits until the cluster has acted on it.
-func setRoom(free uint64, members ...*membertest.Member) {
+func setRoom(free int64, members ...*membertest.Member) {
 	for _, m := range members {
-		m.FS.(*gaugedDisk).free.Store(free)
+		diskOf(m).Show(free)
 	}
 	time.Sleep(3 * time.Second)
 }
@@ -47,7 +37,7 @@ func startWithDisks(t *testing.T, flags ...string) *membertest.Cluster {
 
 func startOnGaugedDisks(c *membertest.Cluster) *membertest.Cluster {
 	for _, m := range c.Members {
-		m.FS = &gaugedDisk{FS: m.FS}
+		m.FS = fakedisk.Over(m.FS, fakedisk.Large)
 	}
 	setRoom(ampleRoom, c.Members...)
 	c.Start(c.Members...)
@@ -145,7 +135,7 @@ func TestRoomForDeletionsYieldsToTheQuorum(t *testing.T) {
 		membertest.RunVirtual(t, fmt.Sprint("absent=", absent), func(t *testing.T) {
 			const keys = 600 // their deletion takes 3 MB
 			// The full member lacks more of this reserve than any store takes. So it never gives up its store for
-			// a smaller one, which would free no space on a gaugedDisk.
+			// a smaller one, which would free no space on a disk that shows a fixed figure.
 			c := startWithDisks(t, "--min-free-bytes=8MiB")
 			leader, noise := c.Leader(), rand.NewChaCha8([32]byte{})
 			full, third, client := c.Others(leader)[0], c.Others(leader)[1], c.Client(leader)
@@ -210,7 +200,7 @@ func TestFullMemberOfAQuietCluster(t *testing.T) {
 		full := c.Leader()
 		client := c.Client(full)
 		watch := client.Watch(t.Context(), "quiet")
-		full.FS.(*gaugedDisk).free.Store(1000)
+		diskOf(full).Show(1000)
 		for range 300 {
 			c.Put(client, "busy", "")
 			time.Sleep(10 * time.Millisecond)
@@ -223,7 +213,7 @@ func TestFullMemberOfAQuietCluster(t *testing.T) {
 	})
 }
 
-// sizelessDisk is a file system that reports a size of 0.
+// sizelessDisk is a real file system that reports a size of 0. A member on a fake disk would make no snapshots.
 type sizelessDisk struct{ vfs.FS }
 
 func (sizelessDisk) GetDiskUsage(string) (vfs.DiskUsage, error) { return vfs.DiskUsage{}, nil }

@@ -2,112 +2,58 @@ package daemon_test
 
 import (
 	"crypto/sha256"
-	"flag"
+	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
-	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	"github.com/dustin/go-humanize"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"holdfast/internal/daemon"
 	"holdfast/internal/daemon/wiring"
 	"holdfast/internal/feature/diagnose/doctor"
 	"holdfast/internal/holdfastpb"
+	"holdfast/internal/testkit/fakedisk"
 	"holdfast/internal/testkit/membertest"
+	"holdfast/internal/testkit/seed"
+	"holdfast/internal/testkit/servertest"
 )
 
-var (
-	fullDiskSeeds = flag.Int("full-disk-seeds", 4, "the number of seeds of TestCompactionFreesAFullDisk")
-	fullDiskBytes = flag.Int("full-disk-bytes", 6e6, "the least size of its stores; the greatest is twice that")
-)
+// fullDiskSeeds returns HOLDFAST_SEED and the seeds after it. HOLDFAST_FULL_DISKS sets their number.
+func fullDiskSeeds(t *testing.T, usual uint64) (seeds []int) {
+	if testing.Short() {
+		usual = 1
+	}
+	first := int(seed.Of(t))
+	for i := range int(servertest.FromEnv(t, "HOLDFAST_FULL_DISKS", usual)) {
+		seeds = append(seeds, first+i)
+	}
+	return seeds
+}
 
 // tightReserve is the reserve of these tests. All files shrink with it, so a store of 12 MB stands for one of 1.5 GB.
 const tightReserve = 2 << 20
 
-// storeDisk is a disk in memory on which only the store takes space.
-type storeDisk struct {
-	vfs.FS
-	mem  *vfs.MemFS
-	size atomic.Int64
-
-	mu        sync.Mutex
-	leastFree int64      // at any sync of a file of the store
-	cutAfter  int        // such syncs until image is taken
-	image     *vfs.MemFS // the disk after a power cut
-}
-
-func newStoreDisk(mem *vfs.MemFS, size int64) *storeDisk {
-	d := &storeDisk{mem: mem, leastFree: size}
-	d.size.Store(size)
-	d.FS = errorfs.Wrap(mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
-		if isSync(op) && strings.HasPrefix(op.Path, "data/store") {
-			d.mu.Lock()
-			defer d.mu.Unlock()
-			d.leastFree = min(d.leastFree, d.size.Load()-d.used())
-			if d.cutAfter--; d.cutAfter == 0 {
-				d.image = mem.CrashClone(vfs.CrashCloneCfg{})
-			}
-		}
-		return nil
-	}))
-	return d
-}
-
-func (d *storeDisk) used() (bytes int64) {
-	dirs, _ := d.mem.List("data")
-	for _, dir := range dirs {
-		if strings.HasPrefix(dir, "store") {
-			// The tables of an arriving snapshot lie in a subdirectory. Their links in the store take no space.
-			bytes += max(d.usedIn("data/"+dir), d.usedIn("data/"+dir+"/incoming"))
-		}
-	}
-	return bytes
-}
-
-func (d *storeDisk) usedIn(dir string) (bytes int64) {
-	names, _ := d.mem.List(dir)
-	for _, name := range names {
-		if info, err := d.mem.Stat(dir + "/" + name); err == nil {
-			bytes += info.Size()
-		}
-	}
-	return bytes
-}
-
-func (d *storeDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
-	return vfs.DiskUsage{AvailBytes: uint64(max(d.size.Load()-d.used(), 0)), TotalBytes: 1 << 40}, nil
-}
-
-// planCut makes the disk keep an image of itself at a later sync.
-func (d *storeDisk) planCut(syncs int) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.cutAfter = syncs
-}
-
-func (d *storeDisk) results() (leastFree int64, image *vfs.MemFS) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.leastFree, d.image
-}
-
-// tightMember is a member on a storeDisk, with a ledger of its values.
+// tightMember is a member on a fake disk, with a ledger of its values.
 type tightMember struct {
 	t      *testing.T
-	disk   *storeDisk
+	disk   *fakedisk.Disk
 	member *daemon.Member
 	client *clientv3.Client
 
-	spilled func() // for the next start
+	// These are for the next start.
+	reserve int64
+	spilled func()
 
 	sums     map[string][sha256.Size]byte
+	noise    *rand.ChaCha8
+	sizes    map[string]int // the bytes of noise in each value
+	puts     int
 	garbage  int64 // the bytes of replaced values that no compression can save
 	revision int64
 }
@@ -119,8 +65,11 @@ func startTight(t *testing.T) *tightMember {
 	// After a merge has failed, Pebble chooses smaller ones for a while. It measures that time from the start of the
 	// process, and ignores negative times. Virtual time begins in the year 2000.
 	time.Sleep(time.Until(processStart))
-	m := &tightMember{t: t, sums: make(map[string][sha256.Size]byte)}
-	m.startOn(newStoreDisk(vfs.NewCrashableMem(), 1<<40))
+	m := &tightMember{
+		t: t, reserve: tightReserve, noise: rand.NewChaCha8([32]byte{}),
+		sums: make(map[string][sha256.Size]byte), sizes: make(map[string]int),
+	}
+	m.startOn(fakedisk.New(fakedisk.Large))
 	return m
 }
 
@@ -132,12 +81,12 @@ func (m *tightMember) check(err error) {
 }
 
 // startOn starts the member, or restarts it. Its files have the usual proportions to the reserve.
-func (m *tightMember) startOn(disk *storeDisk) {
+func (m *tightMember) startOn(disk *fakedisk.Disk) {
 	if m.member != nil {
 		m.check(m.member.Close())
 	}
 	c := settings()
-	c.MinFreeBytes = tightReserve
+	c.MinFreeBytes = m.reserve
 	env := daemon.Environment{Spilled: m.spilled}
 	m.disk, m.member = disk, start(m.t, c, daemon.Options{FS: disk, Env: env, Sizes: wiring.Sizes{
 		SegmentBytes: tightReserve / 16, MemTableBytes: tightReserve / 16, SpillBytes: tightReserve / 16,
@@ -146,38 +95,57 @@ func (m *tightMember) startOn(disk *storeDisk) {
 	m.client = testClient(m.t, m.member.ClientEndpoints()[0])
 }
 
-// fill writes about total bytes of noise. next returns the key of each put, and the bytes of noise and of zeros in its
-// value.
+// fill writes about total bytes of noise, or until the member refuses them for lack of space. next returns the key of
+// each put, and the bytes of noise and of zeros in its value.
 func (m *tightMember) fill(total int, next func(i int) (key, noise, zeros int)) {
-	source, sizes := rand.NewChaCha8([32]byte{}), make(map[string]int)
-	for i := 0; total > 0; {
+	type written struct {
+		noise int
+		sum   [sha256.Size]byte
+	}
+	for total > 0 {
 		var puts []clientv3.Op
-		inTxn := make(map[string]bool)
-		for bytes := 0; bytes < 30_000 && len(puts) < 100; i++ {
-			number, noise, zeros := next(i)
+		inTxn := make(map[string]written)
+		for bytes := 0; bytes < 30_000 && len(puts) < 100; m.puts++ {
+			number, noise, zeros := next(m.puts)
 			key, value := fmt.Sprintf("k%07d", number), make([]byte, noise+zeros)
-			if inTxn[key] {
+			if _, twice := inTxn[key]; twice {
 				break
 			}
-			_, _ = source.Read(value[:noise])
+			_, _ = m.noise.Read(value[:noise])
 			puts = append(puts, clientv3.OpPut(key, string(value)))
-			m.garbage += int64(sizes[key])
-			inTxn[key], sizes[key], m.sums[key] = true, noise, sha256.Sum256(value)
+			inTxn[key] = written{noise, sha256.Sum256(value)}
 			bytes += len(value)
 			total -= noise
 		}
 		r, err := m.client.Txn(within(m.t)).Then(puts...).Commit()
+		if errors.Is(err, rpctypes.ErrNoSpace) {
+			return
+		}
 		m.check(err)
 		m.revision = r.Header.Revision
+		for key, w := range inTxn {
+			m.garbage += int64(m.sizes[key])
+			m.sizes[key], m.sums[key] = w.noise, w.sum
+		}
+		if m.member.Node().Space.Verdict().DiskFull {
+			return // further overwrites would count as small writes, and use up their allowance
+		}
+	}
+}
+
+// leave lets another program take all but this many bytes, and waits until the member has acted on that.
+func (m *tightMember) leave(free int64) {
+	for range 2 { // a member that is short of space removes the spare segments of its log
+		m.disk.Leave(free)
+		time.Sleep(2 * time.Second)
 	}
 }
 
 // compactWith leaves this many bytes free, and compacts. It returns the size of the store before that.
 func (m *tightMember) compactWith(free int64) (before int64) {
 	time.Sleep(2 * time.Second)
-	before = m.disk.used()
-	m.disk.size.Store(before + free)
-	time.Sleep(2 * time.Second)
+	before = m.disk.Used(storeFiles)
+	m.leave(free)
 	_, err := m.client.Compact(within(m.t), m.revision)
 	m.check(err)
 	return before
@@ -186,11 +154,18 @@ func (m *tightMember) compactWith(free int64) (before int64) {
 // awaitFreed waits until three quarters of the garbage that exceeds a sixteenth of the store are freed.
 func (m *tightMember) awaitFreed(before int64) {
 	m.t.Helper()
+	m.awaitFreedOr(before, func() bool { return false })
+}
+
+// awaitFreedOr is awaitFreed, but also ends when enough holds.
+func (m *tightMember) awaitFreedOr(before int64, enough func() bool) {
+	m.t.Helper()
 	want := before - (m.garbage-before/16)*3/4
-	for deadline := time.Now().Add(2 * time.Minute); m.disk.used() > want; time.Sleep(time.Second) {
+	deadline := time.Now().Add(2 * time.Minute)
+	for ; m.disk.Used(storeFiles) > want && !enough(); time.Sleep(time.Second) {
 		if time.Now().After(deadline) {
 			m.t.Fatalf("the store had %d bytes with %d of garbage, and has %d instead of at most %d\n%s",
-				before, m.garbage, m.disk.used(), want, m.describe())
+				before, m.garbage, m.disk.Used(storeFiles), want, m.describe())
 		}
 	}
 }
@@ -274,39 +249,40 @@ func randomLoad(t *testing.T, seed, total int, random *rand.Rand) func(int) (key
 	}
 }
 
-// With about the reserve free, a compaction frees three quarters of the garbage that exceeds a sixteenth of the store.
-// That holds for any sizes and order of writes, and across restarts and most power cuts. It never takes the whole
-// reserve. After the power cut of seed 39, the member needs more room, and asks for it as in TestNoRoomToReclaim.
+// If another program leaves only about the reserve free, a compaction still frees three quarters of the garbage that
+// exceeds a sixteenth of the store. That holds for any sizes and order of writes, and across restarts and power cuts.
+// It never takes the whole reserve.
 func TestCompactionFreesAFullDisk(t *testing.T) {
-	for seed := range *fullDiskSeeds {
-		if testing.Short() && seed > 0 {
-			break
-		}
-		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			membertest.Virtual(t, func(t *testing.T) { testCompactionFreesAFullDisk(t, seed) })
-		})
+	// This load has many small versions. Their deletions make hundreds of tables that are nearly empty.
+	const manyTables = 39
+	seeds := fullDiskSeeds(t, 2)
+	if !testing.Short() && !slices.Contains(seeds, manyTables) {
+		seeds = append(seeds, manyTables)
+	}
+	for _, seed := range seeds {
+		membertest.RunVirtual(t, fmt.Sprint("seed ", seed), func(t *testing.T) { testCompactionFreesAFullDisk(t, seed) })
 	}
 }
 
 func testCompactionFreesAFullDisk(t *testing.T, seed int) {
 	random, m := rand.New(rand.NewPCG(uint64(seed), 0)), startTight(t)
-	total := *fullDiskBytes + random.IntN(*fullDiskBytes)
+	total := 6e6 + random.IntN(6e6)
 	m.fill(total, randomLoad(t, seed, total, random))
 	if random.IntN(2) == 0 {
 		m.startOn(m.disk) // the member forgets the size of its history
 	}
 	before := m.compactWith(tightReserve * int64(85+random.IntN(20)) / 100)
 	for cuts := 0; ; cuts++ {
-		m.disk.planCut(1 + random.IntN(150))
+		m.disk.PlanCut(1 + random.IntN(150))
 		m.awaitFreed(before)
-		leastFree, image := m.disk.results()
+		leastFree, image := m.disk.LeastFree(), m.disk.Image()
 		if leastFree < tightReserve/8 {
 			t.Errorf("only %d bytes were free", leastFree)
 		}
 		if image == nil || cuts == 2 {
 			break
 		}
-		m.startOn(newStoreDisk(image, m.disk.size.Load()))
+		m.startOn(image)
 	}
 	m.checkValues()
 }
@@ -335,7 +311,7 @@ func testNextCompactionFreesADeletion(t *testing.T) {
 		t.Fatalf("the deletions take only %d bytes", before)
 	}
 	m.check(m.defragment())
-	if used := m.disk.used(); used > keys*keyBytes/2 { // Pebble's manifest and a little garbage stay
+	if used := m.disk.Used(storeFiles); used > keys*keyBytes/2 { // Pebble's manifest and a little garbage stay
 		t.Errorf("after the defragmentation the store has %d bytes\n%s", used, m.describe())
 	}
 	m.checkValues()
@@ -355,7 +331,7 @@ func testNoRoomToReclaim(t *testing.T) {
 	}
 	untilRefused(t, m.client)
 	time.Sleep(time.Minute)
-	if grown := m.disk.used() - before; grown > tightReserve/100 {
+	if grown := m.disk.Used(storeFiles) - before; grown > tightReserve/100 {
 		t.Errorf("the store has grown by %d bytes", grown)
 	}
 	m.startOn(m.disk) // the member forgets why it has raised the alarm
@@ -366,9 +342,9 @@ func testNoRoomToReclaim(t *testing.T) {
 	if err != nil || room > tightReserve {
 		t.Fatalf("the advice is %s", m.advice())
 	}
-	m.disk.size.Add(int64(room))
+	m.disk.Take(-int64(room))
 	m.check(m.defragment())
-	if free := m.disk.size.Load() - m.disk.used(); free < tightReserve {
+	if free := m.disk.Free(); free < tightReserve {
 		t.Errorf("after the defragmentation only %d bytes are free", free)
 	}
 	m.awaitFreed(before)
@@ -406,10 +382,10 @@ func testNoFlushWithoutRoom(t *testing.T) {
 	m.fill(200_000, func(i int) (key, noise, zeros int) { return i % 500, 200, 0 })
 	before := m.compactWith(tightReserve / 20)
 	time.Sleep(m.member.Node().FlushInterval + 5*time.Second)
-	if deleted := m.member.Node().KV().DeletedRevision(); deleted > 0 || m.disk.used() != before {
-		t.Errorf("versions are deleted up to %d, and the store has grown by %d bytes", deleted, m.disk.used()-before)
+	if deleted := m.member.Node().KV().DeletedRevision(); deleted > 0 || m.disk.Used(storeFiles) != before {
+		t.Errorf("versions are deleted up to %d, and the store has grown by %d bytes", deleted, m.disk.Used(storeFiles)-before)
 	}
-	m.disk.size.Add(tightReserve)
+	m.disk.Take(-tightReserve)
 	m.check(m.defragment())
 	m.checkValues()
 }

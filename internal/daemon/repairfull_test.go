@@ -9,11 +9,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"holdfast/internal/daemon/wiring"
+	"holdfast/internal/testkit/fakedisk"
 	"holdfast/internal/testkit/hardware"
 	"holdfast/internal/testkit/membertest"
 )
@@ -22,7 +22,7 @@ import (
 type wrongMember struct {
 	*membertest.Member
 	c      *membertest.Cluster
-	disk   *storeDisk
+	disk   *fakedisk.Disk
 	values map[string]string
 }
 
@@ -30,7 +30,7 @@ type wrongMember struct {
 func startWrongMember(t *testing.T, free int64) *wrongMember {
 	c := membertest.NewCluster(t, 3, fmt.Sprint("--min-free-bytes=", tightReserve))
 	for _, m := range c.Members {
-		m.FS = newStoreDisk(vfs.NewCrashableMem(), 1<<40)
+		m.FS = fakedisk.New(fakedisk.Large)
 		m.Options.Sizes = wiring.Sizes{
 			SegmentBytes: tightReserve / 16, MemTableBytes: tightReserve / 16,
 			FlushLogBytes: tightReserve / 4, LevelBytes: tightReserve / 4, KeepLogBytes: tightReserve,
@@ -38,7 +38,7 @@ func startWrongMember(t *testing.T, free int64) *wrongMember {
 	}
 	c.Start(c.Members...)
 	w := &wrongMember{Member: c.Others(c.Leader())[0], c: c, values: map[string]string{}}
-	w.disk = w.FS.(*storeDisk)
+	w.disk = diskOf(w.Member)
 	w.put(200)
 	c.MustRead(c.Client(w.Member), "key000", w.values["key000"])
 	w.Stop()
@@ -47,7 +47,7 @@ func startWrongMember(t *testing.T, free int64) *wrongMember {
 	c.Start(w.Member)
 	w.put(1)
 	alarmed(c, c.Leader(), w.ID())
-	w.disk.size.Store(w.disk.used() + free)
+	w.disk.Leave(free)
 	return w
 }
 
@@ -90,7 +90,7 @@ func (w *wrongMember) refuses() (refused bool) {
 // checkRepaired gives the member room. It must then serve all keys.
 func (w *wrongMember) checkRepaired() {
 	w.c.T.Helper()
-	w.disk.size.Store(1 << 40)
+	w.disk.Leave(fakedisk.Large)
 	w.put(1)
 	last := fmt.Sprintf("key%03d", len(w.values)-1)
 	w.c.MustRead(w.c.Client(w.Member), last, w.values[last])
@@ -112,8 +112,8 @@ func TestRepairOnAFullDisk(t *testing.T) {
 			if err := w.repair(); err != nil {
 				t.Fatal(err)
 			}
-			if least, _ := w.disk.results(); least <= 0 {
-				t.Errorf("the repair has left %d bytes free", least)
+			if w.disk.Refused(storeFiles) {
+				t.Error("the repair has filled the disk")
 			}
 			w.checkRepaired()
 		})
@@ -127,7 +127,7 @@ func TestRepairWithoutRoomForOneStore(t *testing.T) {
 		w := startWrongMember(t, tightReserve/2)
 		time.Sleep(3 * time.Second)
 		w.put(150)
-		w.disk.size.Store(5 << 20) // the keys take 7 MB now
+		w.disk.Leave(5<<20 - w.disk.Used(storeFiles)) // the keys take 7 MB now
 		if err := w.repair(); err == nil || !strings.Contains(err.Error(), "it takes about") {
 			t.Fatalf("the repair says: %v", err)
 		}
@@ -136,7 +136,7 @@ func TestRepairWithoutRoomForOneStore(t *testing.T) {
 		if !w.refuses() {
 			t.Fatal("the member serves")
 		}
-		w.disk.size.Store(1 << 40)
+		w.disk.Leave(fakedisk.Large)
 		w.c.Eventually("repair", func(context.Context) error { return w.repair() })
 		w.checkRepaired()
 	})
@@ -208,9 +208,13 @@ func TestRepairKeepsKeysThatOthersMayLack(t *testing.T) {
 func TestPowerCutsWhileRepairingAFullDisk(t *testing.T) {
 	membertest.Virtual(t, func(t *testing.T) {
 		w := startWrongMember(t, 2*tightReserve)
-		images := make(chan *vfs.MemFS, 1000)
+		images := make(chan *fakedisk.Disk, 1000)
 		w.Stop()
-		w.FS = &switchCutter{w.disk, images}
+		w.disk.OnRename(func(name string) {
+			if name == "data/QUARANTINE" || name == "data/STORE" {
+				images <- w.disk.Cut(100*(len(images)%2), 1) // after the rename, all that was not synced survives
+			}
+		})
 		w.c.Start(w.Member)
 		w.c.Eventually("repair", func(context.Context) error { return w.repair() })
 		if len(images) < 4 {
@@ -220,7 +224,8 @@ func TestPowerCutsWhileRepairingAFullDisk(t *testing.T) {
 		w.Stop()
 		w.c.Isolate(w.Member)
 		for range len(images) {
-			w.FS = newStoreDisk(<-images, 1<<40)
+			w.FS = <-images
+			diskOf(w.Member).Leave(fakedisk.Large)
 			w.c.Start(w.Member)
 			if !w.refuses() {
 				t.Error("the member serves before its repair has ended")
@@ -231,20 +236,4 @@ func TestPowerCutsWhileRepairingAFullDisk(t *testing.T) {
 			w.Stop()
 		}
 	})
-}
-
-// switchCutter is a disk that keeps an image of itself before and after each replacement of QUARANTINE or STORE.
-type switchCutter struct {
-	*storeDisk
-	images chan<- *vfs.MemFS
-}
-
-func (d *switchCutter) Rename(from, to string) error {
-	if to != "data/QUARANTINE" && to != "data/STORE" {
-		return d.storeDisk.Rename(from, to)
-	}
-	d.images <- d.mem.CrashClone(vfs.CrashCloneCfg{})
-	err := d.storeDisk.Rename(from, to)
-	d.images <- d.mem.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: 100, RNG: rand.New(rand.NewPCG(1, 1))})
-	return err
 }

@@ -10,6 +10,7 @@ import (
 
 	"holdfast/internal/feature/diagnose/doctor"
 	"holdfast/internal/holdfastpb"
+	"holdfast/internal/testkit/fakedisk"
 	"holdfast/internal/testkit/membertest"
 )
 
@@ -57,7 +58,7 @@ func TestStatusNamesFullDiskOfSurvivor(t *testing.T) {
 		c.end(c.main...)
 		c.recoverAt(survivor)
 		c.end(full)
-		full.FS = &gaugedDisk{FS: full.FS}
+		full.FS = fakedisk.Over(full.FS, fakedisk.Large)
 		setRoom(noRoom, full)
 		c.launch(full)
 		c.shows(survivor, "ID:one-copy", full.PeerAddress+" is too full for the data",

@@ -1,5 +1,7 @@
 package admission
 
+import "holdfast/internal/cluster/space"
+
 // QuotaRoom returns the room above a quota: a sixteenth of it. A quota of 0 sets no limit.
 func QuotaRoom(quota, used int64) Room {
 	if quota <= 0 {
@@ -35,7 +37,7 @@ func (m *DiskMeter) Measure(f DiskFacts) Room {
 	// The writes cannot have taken more than the disk has lost or is about to lose. So freed space refills the room.
 	lost := m.freeFirst - f.Free + 2*f.Unflushed
 	m.spent = max(0, min(m.spent+f.Written, lost))
-	size := max(1, f.Reserve/4)
+	size := max(1, space.SmallWrites.Of(f.Reserve))
 	// A restart forgets what was spent, and another program may fill the disk. In any case the last quarter of the
 	// reserve is left to deletes and compactions.
 	return Room{Size: size, Left: max(0, min(size-m.spent, f.Free-size))}

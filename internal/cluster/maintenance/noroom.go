@@ -14,8 +14,8 @@ import (
 	"holdfast/internal/storage/store"
 )
 
-// Freeing garbage needs some free disk space itself. The default reserve is enough, but another program may have taken
-// it. The member then waits, and tells the operator how much it lacks.
+// Freeing garbage needs some free disk space itself. The room for merges is enough, but another program may have
+// taken it. The member then waits, and tells the operator how much it lacks.
 
 // After work did not fit, the reclaimer pauses for minNoRoomPause. Each further refusal doubles the pause.
 const (
@@ -32,10 +32,28 @@ func (j *Jobs) noteRoom(needs *atomic.Uint64, err error) {
 	}
 }
 
+// freesSpace reports whether a sweep, a purge or the reclaimer is at work.
+func (j *Jobs) freesSpace() bool { return len(j.turn) > 0 || j.reclaiming.Load() }
+
+// Merging returns space.Disk.Merging. The caller keeps the store open.
+func (j *Jobs) Merging() int64 {
+	// The order matters: the end of a sweep can make work due, and the reclaimer goes on when it is no longer due.
+	working := j.freesSpace()
+	used, _ := j.kv.Space() // the space meter reports a failure
+	bytes := j.db.MergingBytes()
+	// Deletions that nobody is going to merge have become a part of the store.
+	if written, merged := j.db.Deletions(); working || used.Due || j.freesSpace() {
+		bytes += written - merged
+	}
+	return int64(bytes)
+}
+
 // MissingRoom returns how many bytes the operator must free, so that the member can free its garbage.
 func (j *Jobs) MissingRoom() uint64 {
 	needs := max(j.sweepNeeds.Load(), j.reclaimNeeds.Load())
-	if j.db.MergesBlocked() && j.db.Enter() == nil {
+	// The jobs try all other merges before they give up, which can take minutes. The operator is told at once.
+	waits := j.db.MergesBlocked() || j.db.RefusedMerges() > 0 && (j.freesSpace() || j.garbage.Load().Due)
+	if waits && j.db.Enter() == nil {
 		needs = max(needs, j.db.RoomToReclaim())
 		j.db.Leave()
 	}

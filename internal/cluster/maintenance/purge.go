@@ -142,15 +142,16 @@ func RecordPurge(db *store.DB) (backedUp bool, err error) {
 func (p *purge) checkSpace() error {
 	need, err := p.kv.PurgeRoom()
 	if free, keep := p.db.Free(), p.keepFree(); err == nil && free < need+keep {
-		return fmt.Errorf("%w: a purge may take %d bytes, --min-free-bytes keeps %d free with the room for deletions, "+
-			"and %d are free", store.ErrNoRoom, need, keep, free)
+		return fmt.Errorf("%w: a purge may take %d bytes, --min-free-bytes keeps %d free with the room for deletions "+
+			"and merges, and %d are free", store.ErrNoRoom, need, keep, free)
 	}
 	return err
 }
 
 // keepFree returns the disk space that a purge must leave.
 func (p *purge) keepFree() uint64 {
-	return p.o.Reserve + uint64(p.c.Space().SetAside)
+	v := p.c.Space()
+	return p.o.Reserve + uint64(v.SetAside+v.MergeRoom)
 }
 
 // purgeRecords deletes the records that have text of compacted versions, such as compression dictionaries.

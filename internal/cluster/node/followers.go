@@ -8,6 +8,7 @@ import (
 
 	"holdfast/internal/cluster/health"
 	"holdfast/internal/cluster/replica"
+	"holdfast/internal/cluster/space"
 	"holdfast/internal/lib/ident"
 )
 
@@ -73,11 +74,6 @@ func (k followerProgress) update(f Follower, near bool, now time.Duration) progr
 	return p
 }
 
-// fullDiskLogDivisor shortens the log that a full disk keeps for other members. Their disks are usually full too, so a
-// member that has missed a few entries has no room for a snapshot. With the default sizes the result is one segment,
-// for which the disk reserve has room.
-const fullDiskLogDivisor = 16
-
 // truncateIndex returns the index up to which the log may be truncated. It is at most durable, which the
 // store has flushed. Below that it keeps CatchUpEntries and what followers that make progress still need,
 // within a limit in bytes.
@@ -116,7 +112,9 @@ func (k *flusher) truncateIndex(seen followerProgress, durable ident.Index) iden
 		}
 	}
 	if k.space.Verdict().DiskFull || k.space.snapshots.Shortage() != nil {
-		most = min(most, k.keepLogBytes/fullDiskLogDivisor)
+		// The other disks are usually full too, so a member that has missed a few entries has no room for a snapshot.
+		// With the default sizes this keeps one segment for it.
+		most = min(most, space.KeptLog.Of(k.keepLogBytes))
 	}
 	// Limit the kept log: find the lowest index from which on it fits into the bound.
 	through = min(through, durable)

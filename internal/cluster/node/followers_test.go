@@ -3,7 +3,6 @@ package node_test
 import (
 	"fmt"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -11,6 +10,7 @@ import (
 
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/cluster/node/nodetest"
+	"holdfast/internal/testkit/fakedisk"
 )
 
 // Members with full disks keep a short log. A member that has missed little then needs no snapshot, for which its own
@@ -20,20 +20,26 @@ func TestFullDisksKeepAShortLog(t *testing.T) {
 	for name, missed := range map[string]int{"a few entries": 10, "many entries": 100} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
-				var free atomic.Uint64
-				free.Store(10 * reserve)
+				disks := map[*seat]*fakedisk.Disk{}
 				_, all := seatsOn(t, 3, func(c *node.Config) {
 					nodetest.DefaultTicks(c)
 					c.FlushLogEntries, c.Settings.CatchUpEntries = 1, 5000
 					c.KeepLogBytes, c.MinFreeBytes = 16*shortLog, reserve
-				}, func(s *seat) vfs.FS { return measured{s.Disk, &free} })
+				}, func(s *seat) vfs.FS {
+					if disks[s] == nil {
+						disks[s] = fakedisk.Over(s.Disk, fakedisk.Large)
+					}
+					return disks[s]
+				})
 				first := leader(t, all)
 				away := others(all, first)[0]
 				check(t, away.Stop())
 				for i := range missed {
 					write(t, first, fmt.Sprint(i), strings.Repeat("x", 1000))
 				}
-				free.Store(reserve - 1)
+				for _, d := range disks {
+					d.Show(reserve - 1)
+				}
 				time.Sleep(time.Minute)
 				if first.CheckSpace(1) == nil {
 					t.Fatal("the leader's disk is not full")

@@ -158,7 +158,7 @@ func (s *Space) measure(m *machine.Machine) *space.Disk {
 	d := &space.Disk{
 		Reserve: int64(s.minFreeBytes), WasFull: s.Verdict().DiskFull, Floor: int64(db.LevelBytes() / 2),
 		Deletion: keys.DeletionBytes(m.Leases().Len()), Counted: keys.Counted, Covered: keys.Covered,
-		Applied: uint64(applied),
+		HadMergeRoom: keys.HadMergeRoom, Applied: uint64(applied),
 	}
 	if s.minFreeBytes == 0 {
 		return d
@@ -176,6 +176,9 @@ func (s *Space) measure(m *machine.Machine) *space.Disk {
 			return nil
 		})
 	}
+	if d.Known {
+		s.measureMerges(d)
+	}
 	// Asking the store can wait for a sync of its manifest. With more room than this, the memtables fit anyway.
 	if d.Known && d.Free-d.Deletion < int64(4*db.LevelBytes()) {
 		_ = s.shared.WithStore(func(db *store.DB) error { // a closed store flushes nothing
@@ -185,6 +188,25 @@ func (s *Space) measure(m *machine.Machine) *space.Disk {
 		})
 	}
 	return d
+}
+
+// measureMerges adds the facts about the room for merges to d.
+func (s *Space) measureMerges(d *space.Disk) {
+	h, err := s.shared.Hold()
+	if err != nil {
+		return // the member stops
+	}
+	defer h.Release()
+	// The sizes of merges follow the default reserve, so a larger --min-free-bytes does not enlarge their room.
+	reserve := min(d.Reserve, int64(h.DB.DefaultReserve()))
+	storeBytes := s.storeBytes.Load()
+	// With more free space than this, the disk is not short of space whatever the store would answer.
+	if d.Free-d.Deletion-d.Manifest < 2*d.Reserve+space.MergeReserves*reserve {
+		d.Merging, storeBytes = h.jobs.Merging(), int64(h.DB.Usage())
+		// Replaced files may have been removed after Free was measured, and before they were counted.
+		d.Merging += max(int64(h.DB.Free())-d.Free, 0)
+	}
+	d.MergeRoom = space.MergeRoom(storeBytes-d.Merging, reserve)
 }
 
 // check measures the disk, and acts on a change of the verdict. Only the flusher calls it, with the index that the
@@ -197,7 +219,10 @@ func (s *Space) check(durable ident.Index) {
 	if v.Covers && !d.Covered {
 		m.SetCovered()
 	}
-	m.DB().SetAside(uint64(v.SetAside))
+	if v.HasMergeRoom && !d.HadMergeRoom {
+		m.SetHadMergeRoom()
+	}
+	m.DB().SetAside(uint64(v.SetAside), uint64(v.MergeRoom))
 	if v.DiskFull && last != nil && last.Counted && v.SetAside > s.logged.SetAside {
 		s.entryBytes.Add(s.logged.SetAside - v.SetAside) // the keys of these entries pay for their deletion too
 	}
@@ -205,7 +230,7 @@ func (s *Space) check(durable ident.Index) {
 		s.entryBytes.Store(v.EntryBytes)
 	}
 	if d.Known {
-		s.diskForecast.observe(s.env, "disk", v.Remainder-d.Reserve)
+		s.diskForecast.observe(s.env, "disk", v.Spare+d.Reserve)
 	}
 	if s.Quota > 0 {
 		s.quotaForecast.observe(s.env, "quota", s.Quota-s.shared.applied.Load().LiveBytes)
@@ -241,7 +266,8 @@ func (s *Space) logDisk(v space.Verdict) {
 	case v.Cause == space.NoDiskSpace:
 		s.logger.Warn("free disk space is below --min-free-bytes; "+refused+": free up space, or enlarge the disk",
 			zap.String("directory", s.settings.DataDir), zap.Int64("free-bytes", v.Remainder+v.SetAside),
-			zap.Uint64("wanted-bytes", s.minFreeBytes), zap.Int64("deletion-bytes", v.SetAside))
+			zap.Uint64("wanted-bytes", s.minFreeBytes), zap.Int64("deletion-bytes", v.SetAside),
+			zap.Int64("merge-bytes", v.MergeRoom))
 	default:
 		s.logger.Warn(v.Reason()+"; "+refused, zap.String("directory", s.settings.DataDir))
 	}
@@ -315,5 +341,5 @@ func (n *Node) ExpiryRoom() (room, floor int64) {
 func (n *Node) SetPostponed(leases int) { n.Space.postponed.Store(int64(leases)) }
 
 // SpareDiskBytes returns how many bytes of the member's disk may be used for optional data. Twice
-// the space that Config.MinFreeBytes keeps free stays for the store, and so does the room for deletions.
+// the space that Config.MinFreeBytes keeps free stays for the store, and so does the room for deletions and merges.
 func (n *Node) SpareDiskBytes() int64 { return n.Space.Verdict().Spare }

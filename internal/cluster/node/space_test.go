@@ -19,6 +19,7 @@ import (
 	"holdfast/internal/cluster/transport"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/machine"
+	"holdfast/internal/testkit/fakedisk"
 )
 
 // attended creates a cluster whose members raise and clear their alarms.
@@ -79,19 +80,6 @@ type stalledSender struct{ *end }
 
 func (stalledSender) SendSnapshot(transport.Source) {}
 
-// finite is a disk of finiteBytes. used returns how many of them are in use.
-type finite struct {
-	vfs.FS
-	used func() uint64
-}
-
-const finiteBytes = 24 << 20
-
-func (f finite) GetDiskUsage(string) (vfs.DiskUsage, error) {
-	used := f.used()
-	return vfs.DiskUsage{AvailBytes: finiteBytes - min(used, finiteBytes), TotalBytes: finiteBytes, UsedBytes: used}, nil
-}
-
 // The log that is kept for a member that is receiving a snapshot does not fill the disk.
 func TestKeptLogLeavesRoom(t *testing.T) {
 	if testing.Short() {
@@ -104,13 +92,8 @@ func TestKeptLogLeavesRoom(t *testing.T) {
 			c.Settings.CatchUpEntries, c.KeepLogBytes, c.MinFreeBytes = 10, 64<<10, 2<<20
 			c.Transport = stalledSender{c.Transport.(*end)}
 		}, func(s *seat) vfs.FS {
-			return finite{s.Disk, func() uint64 {
-				n := s.Life.Load()
-				if n == nil {
-					return 0
-				}
-				return uint64(n.Replica.Machine().DB().Usage()) + uint64(n.Replica.Log().SizeSince(1))
-			}}
+			s.LevelBytes = 512 << 10 // so that merges fit into their room
+			return fakedisk.Over(s.Disk, 29<<20)
 		})
 		first := leader(t, all)
 		away := others(all, first)[0]
@@ -127,7 +110,7 @@ func TestKeptLogLeavesRoom(t *testing.T) {
 			write(t, first, fmt.Sprint(i), string(value))
 			time.Sleep(50 * time.Millisecond)
 		}
-		for i := range 110 { // 11 of 24 MiB
+		for i := range 110 { // 11 of 29 MiB
 			put(i)
 		}
 		away.Start()
@@ -163,25 +146,15 @@ func TestLeaderWithholds(t *testing.T) {
 	})
 }
 
-// measured is a disk whose free space is set by the test.
-type measured struct {
-	vfs.FS
-	free *atomic.Uint64
-}
-
-func (f measured) GetDiskUsage(string) (vfs.DiskUsage, error) {
-	return vfs.DiskUsage{AvailBytes: f.free.Load(), TotalBytes: 1 << 30}, nil
-}
-
 // A member without a leader also refuses writes when its disk is full. The alarm is listed after
 // the cluster has recorded it, and from then on every member refuses.
 func TestNoRoomWithoutLeader(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		var free atomic.Uint64
-		free.Store(1 << 20)
+		var disk *fakedisk.Disk
 		all := attended(t, 3, func(c *node.Config) {
 			if c.Identity.Incarnation == 1 {
-				c.FS, c.MinFreeBytes = measured{c.FS, &free}, 1000
+				disk = fakedisk.Over(c.FS, fakedisk.Large)
+				c.FS, c.MinFreeBytes = disk, 1000
 			}
 		})
 		leader(t, all)
@@ -189,7 +162,7 @@ func TestNoRoomWithoutLeader(t *testing.T) {
 		check(t, full.CheckSpace(1))
 		other.Kill()
 		all[2].Kill()
-		free.Store(999)
+		disk.Show(999)
 		time.Sleep(30 * time.Second)
 		if err := full.CheckSpace(1); !errors.Is(err, node.ErrNoSpace) || len(full.Alarms()) != 0 {
 			t.Errorf("alone and without room: %v, alarms %v", err, full.Alarms())
@@ -203,7 +176,7 @@ func TestNoRoomWithoutLeader(t *testing.T) {
 		if err := other.CheckSpace(1); !errors.Is(err, node.ErrNoSpace) {
 			t.Errorf("the alarm stands, and another member says %v", err)
 		}
-		free.Store(1 << 20)
+		disk.Show(1 << 20)
 		until(t, "room everywhere", func() bool { return full.CheckSpace(1) == nil && other.CheckSpace(1) == nil })
 	})
 }

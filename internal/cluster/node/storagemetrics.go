@@ -44,6 +44,8 @@ func (s *Space) reportMetrics(r metric.Report) {
 	}
 	r.Gauge("holdfast_space_set_aside_bytes", "Free disk space that is kept for deleting all keys and leases.",
 		float64(v.SetAside))
+	r.Gauge("holdfast_space_merge_room_bytes", "Free disk space that is kept for merging the files of the store.",
+		float64(v.MergeRoom))
 	r.Gauge("holdfast_space_uncovered_bytes", "Disk space that the member lacks to delete all keys safely; usually 0.",
 		float64(v.Uncovered))
 	var shortage transfer.Shortage

@@ -20,6 +20,7 @@ import (
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/member"
 	"holdfast/internal/storage/store"
+	"holdfast/internal/testkit/fakedisk"
 )
 
 var rewrite = flag.Bool("rewrite", false, "write the golden file anew")
@@ -258,7 +259,8 @@ func TestRefusedAtTheHead(t *testing.T) {
 	if err := b.Write(0, all[0]); !errors.Is(err, ErrWrongSnapshot) {
 		t.Errorf("used again: %v", err)
 	}
-	full := roomy{fs, 1000}
+	full := fakedisk.Over(fs, fakedisk.Large)
+	full.Leave(1000)
 	b = builder(full, 900)
 	if err := b.Write(0, all[0]); !errors.Is(err, ErrNoRoom) || !strings.Contains(err.Error(), "only 1000 are") {
 		t.Errorf("a full disk: %v", err)
@@ -277,16 +279,6 @@ func TestRefusedAtTheHead(t *testing.T) {
 	if names, err := fs.List("new"); err != nil || len(names) != 0 {
 		t.Errorf("left behind: %v, %v", names, err)
 	}
-}
-
-// roomy is a file system that reports its free space.
-type roomy struct {
-	vfs.FS
-	free uint64
-}
-
-func (r roomy) GetDiskUsage(string) (vfs.DiskUsage, error) {
-	return vfs.DiskUsage{AvailBytes: r.free}, nil
 }
 
 // The format is frozen, so that other versions can read it.

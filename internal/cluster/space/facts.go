@@ -1,24 +1,26 @@
 // Package space decides what a member does about its disk space and its quota. Facts go in, and one Verdict comes out.
 // The node acts on that verdict, and "status" and the doctor report it. The package has no goroutine, clock or file.
 //
-// The free space of a disk has three parts:
+// The free space of a disk has four parts:
 //
-//	| set aside for deletions | the reserve | for growth |
+//	| set aside for deletions | the reserve | the room for merges | for growth |
 //
 // A deletion writes records, so it takes space until a compaction. A key pays for that when it is written: the most
 // that the deletion of all keys and leases can take is set aside. All other rules see only the remainder. The reserve
-// (--min-free-bytes) is for the log, flushes, merges and small writes. docs/dev/design/0024 has the reasons.
+// (--min-free-bytes) is for the log, flushes and small writes; reserve.go divides it. Merges and sweeps need space
+// before they free any, and have a room of their own. docs/dev/design/0024 has the reasons.
 //
 // Invariants:
 //
-//	P1  Growth is refused, or limited to the allowance, before it touches the reserve.
+//	P1  Growth is refused, or limited to the allowance, before it touches the reserve or the room for merges.
 //	P2  No verdict refuses a deletion, a revocation or a compaction. The expiry of a lease is postponed only if the
 //	    disk lacks what is set aside.
-//	P3  A member whose disk has never had room for what is set aside sets nothing aside. So an upgrade refuses no
-//	    write.
+//	P3  A member whose disk has never had room for what is set aside sets nothing aside, and likewise for the room
+//	    for merges. So an upgrade refuses no write.
 //	P4  A member that stops taking entries raises no alarm, and takes entries during every alarm.
 //	P5  A full member catches up into the space that is set aside only while the cluster has no quorum without it.
 //	P6  A disk that is full while a snapshot replaces the store raises no alarm.
+//	P7  What merges and sweeps take of their room neither makes a disk full nor lets a full one accept writes.
 //
 // Use: call Decide whenever a verdict is needed. It is cheap and allocates nothing.
 package space
@@ -65,6 +67,10 @@ type Disk struct {
 	Manifest int64 // see store.DB.ManifestRoom; it is set aside too
 	Counted  bool  // without this, Deletion is too low
 	Covered  bool  // Verdict.Covers has once been true for this member's data
+
+	MergeRoom    int64 // the result of MergeRoom for the store
+	Merging      int64 // what merges and sweeps have taken for a while
+	HadMergeRoom bool  // Verdict.HasMergeRoom has once been true for this store
 
 	// Expiry leaves room for what the store has yet to flush, and Floor beyond that.
 	Unflushed, Floor int64

@@ -34,7 +34,8 @@ type Verdict struct {
 
 	// Urgency is the fraction of their pauses that sweeps, merges and file removals skip, from 0 to 1.
 	Urgency float64
-	// Spare is what optional data may take. It leaves twice the reserve. Below 0, the disk is short of space.
+	// Spare is what optional data may take. It leaves MergeRoom and twice the reserve. Below 0, the disk is short of
+	// space.
 	Spare int64
 	// Short says that history must make room; see shortage.go.
 	Short     bool
@@ -46,6 +47,9 @@ type Verdict struct {
 	Covers    bool  // the disk has room for the deletions, and accepts writes beyond that
 	Exempt    bool  // the disk has never covered them, so nothing is set aside (P3)
 	Uncovered int64 // what it lacks of the room for deletions, if it is Exempt or Remainder is negative
+
+	MergeRoom    int64 // the part of Remainder that is kept for merges and sweeps, less what they have taken
+	HasMergeRoom bool  // the disk has that room, and is not short of space beside it
 
 	// For Reason.
 	reserve, live, quota int64
@@ -153,11 +157,16 @@ func (v *Verdict) judgeDisk(f *Facts) {
 	if d.WasFull || f.LogBlocked {
 		least = DiskTarget(d.Reserve)
 	}
+	// Disk.Merging is an estimate. So it only keeps a disk from becoming full, and a full one needs the whole room (P7).
+	merges := v.MergeRoom
+	if d.WasFull && d.HadMergeRoom {
+		merges = d.MergeRoom
+	}
 	switch {
 	case d.NoInodes:
 		v.Cause = NoInodes
-	case d.Known && v.Remainder < least:
-		v.Cause, v.Missing = NoDiskSpace, DiskTarget(d.Reserve)-v.Remainder
+	case d.Known && v.Remainder < least+merges:
+		v.Cause, v.Missing = NoDiskSpace, DiskTarget(d.Reserve)+merges-v.Remainder
 	case f.LogBlocked:
 		v.Cause = NoLogSegment
 	}
@@ -165,11 +174,11 @@ func (v *Verdict) judgeDisk(f *Facts) {
 	v.Ample = !v.DiskFull && f.Disk != nil && (!d.Known || v.Remainder >= f.ampleBytes(d))
 }
 
-// ampleBytes returns the least remainder that is ample. The files of two members differ by less, so when equal disks
-// fill together, the first full one raises the alarm.
+// ampleBytes returns the least remainder that is ample. The files of two members differ by less, also beside the
+// room for merges. So when equal disks fill together, the first full one raises the alarm.
 func (f *Facts) ampleBytes(d *Disk) int64 { return 3*d.Reserve + f.StoreBytes/2 + 1 }
 
-// divide sets the space for deletions aside.
+// divide sets the space for deletions and merges aside.
 func (v *Verdict) divide(f *Facts) {
 	d := f.Disk
 	needed := d.Deletion + d.Manifest
@@ -187,7 +196,12 @@ func (v *Verdict) divide(f *Facts) {
 	if v.Remainder = d.Free - v.SetAside; v.Exempt || v.Remainder < 0 {
 		v.Uncovered = max(lacking, 0)
 	}
-	v.Spare = v.Remainder - 2*d.Reserve
+	// The room for merges begins only where it makes no disk short of space, which would cost history and backups.
+	v.HasMergeRoom = d.Counted && !v.Exempt && v.Remainder >= d.MergeRoom+2*d.Reserve+f.StoreBytes/sweepShare
+	if d.HadMergeRoom || v.HasMergeRoom {
+		v.MergeRoom = max(d.MergeRoom-d.Merging, 0)
+	}
+	v.Spare = v.Remainder - v.MergeRoom - 2*d.Reserve
 	if room := d.Free - d.Manifest - d.Unflushed - d.Floor; room < d.Deletion || !d.Counted {
 		v.ExpiryRoom = max(room, 1)
 	}
@@ -237,12 +251,13 @@ func (v *Verdict) judgeEntries(f *Facts, excused bool) {
 		v.ExpiryRoom = 0 // the cluster does not wait for this disk
 	}
 	// A short entry can delete all keys. So a member stops at once if what was set aside is gone.
-	v.EntryBytes = entrySlack + min(v.Remainder/8, v.Remainder)
+	forEntries := max(v.Remainder-v.MergeRoom, 0)
+	v.EntryBytes = entrySlack + min(forEntries/8, v.Remainder)
 	if f.Untrusted { // a repair ends with a few entries that confirm it
 		v.EntryBytes = max(v.EntryBytes, entrySlack)
 	}
 	// Without a quorum nothing can be read or deleted, so the room for deletions would be of no use (P5).
-	if v.needed, v.CatchUpRoom = f.Needed, max(v.Remainder, 0); f.Needed {
+	if v.needed, v.CatchUpRoom = f.Needed, forEntries; f.Needed {
 		v.CatchUpRoom = v.Remainder + v.SetAside
 	}
 	// A snapshot may use what is set aside. The member deletes nothing meanwhile, and then removes its old store. One
@@ -278,6 +293,9 @@ func (v Verdict) Reason() string {
 			"and --min-free-bytes keeps %d free", v.Remainder+v.SetAside, v.reserve)
 		if v.SetAside > 0 {
 			reason += fmt.Sprintf("; another %d are set aside for deleting the keys", v.SetAside)
+		}
+		if v.MergeRoom > 0 {
+			reason += fmt.Sprintf("; %d are kept for merges", v.MergeRoom)
 		}
 		return reason
 	case v.Cause == NoLogSegment:

@@ -49,6 +49,9 @@ func TestVerdicts(t *testing.T) {
 	const full = "lacks-disk refuses-clients refuses-all offers catches-up alarm urgent"
 	const overQuota = "lacks-quota refuses-clients refuses-all offers alarm ample"
 	same := func(*Facts) {}
+	merges := func(taken int64) func(*Facts) {
+		return func(f *Facts) { f.Disk.MergeRoom, f.Disk.HadMergeRoom, f.Disk.Merging = 10*mib, true, taken*mib }
+	}
 	for _, c := range []struct {
 		name   string
 		free   int64
@@ -78,6 +81,15 @@ func TestVerdicts(t *testing.T) {
 		{"an upgrade with room", 118, func(f *Facts) { f.Disk.Covered, f.SoleVoter = false, true }, "urgent"},
 		{"an upgrade before the count", 118, func(f *Facts) { f.Disk.Covered, f.Disk.Counted = false, false },
 			"ample expiry-115"},
+
+		{"the room for merges", 126, merges(0), "urgent"},
+		{"a write into that room", 125, merges(0), full + " missing-3"},
+		{"a merge takes that room", 116, merges(10), "urgent"},
+		{"and more", 115, merges(20), full + " missing-3"},
+		{"a merge ends no alarm", 127, func(f *Facts) { merges(10)(f); f.Disk.WasFull = true }, full + " missing-1"},
+		{"an upgrade without that room", 116, func(f *Facts) { f.Disk.MergeRoom = 10 * mib }, "urgent"},
+		{"that room makes no upgraded disk short", 141, func(f *Facts) { f.Disk.MergeRoom = 10 * mib }, ""},
+		{"but later it does", 141, merges(0), "urgent"},
 
 		{"a snapshot fills the disk", 115, func(f *Facts) { f.Disk.Replacing = true },
 			"lacks-disk offers catches-up excused urgent missing-3"},

@@ -6,7 +6,9 @@ import (
 
 	"go.uber.org/zap"
 
+	"holdfast/internal/cluster/space"
 	"holdfast/internal/config"
+	"holdfast/internal/storage/store"
 )
 
 // fitDisk chooses how much disk space stays free and how large the member's files are, from the
@@ -43,15 +45,15 @@ func (m *Core) postponeMerge(missing uint64, closing <-chan struct{}) {
 	}
 }
 
-// fit sets the sizes that are still 0, in proportion to the disk space that stays free. When that
-// reserve is reached, writes are refused. It then still has space for four things: a quarter of it
-// for the log before the store is flushed, a segment of log for other members, the memtables (there may be six), and a
-// quarter for a compaction into the first level. Disks of 2 GiB or more get the largest files.
-func (s *Sizes) fit(reserve uint64) {
-	s.SegmentBytes = cmp.Or(s.SegmentBytes, int64(reserve/16))
-	s.MemTableBytes = cmp.Or(s.MemTableBytes, reserve/16)
-	s.SpillBytes = cmp.Or(s.SpillBytes, int(reserve/16)) // a spilled batch is flushed like a memtable
-	s.FlushLogBytes = cmp.Or(s.FlushLogBytes, int64(reserve/4))
-	s.LevelBytes = cmp.Or(s.LevelBytes, int64(reserve/4))
-	s.KeepLogBytes = cmp.Or(s.KeepLogBytes, int64(reserve))
+// fit sets the sizes that are still 0, so that each part stays within its share of the reserve. Disks of 2 GiB or more
+// get the largest files.
+func (s *Sizes) fit(defaultReserve uint64) {
+	reserve := int64(defaultReserve)
+	memTable := space.Flushes.Of(reserve) / store.MaxMemTables
+	s.SegmentBytes = cmp.Or(s.SegmentBytes, space.Segment.Of(reserve))
+	s.MemTableBytes = cmp.Or(s.MemTableBytes, uint64(memTable))
+	s.SpillBytes = cmp.Or(s.SpillBytes, int(memTable)) // a spilled batch is flushed like a memtable
+	s.FlushLogBytes = cmp.Or(s.FlushLogBytes, space.UnflushedLog.Of(reserve))
+	s.LevelBytes = cmp.Or(s.LevelBytes, reserve/4)   // see space.MergeReserves
+	s.KeepLogBytes = cmp.Or(s.KeepLogBytes, reserve) // a full disk keeps only space.KeptLog of it
 }

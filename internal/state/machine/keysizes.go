@@ -58,6 +58,8 @@ type KeyCount struct {
 	// Covered says that the member's disk has once had room for the deletion of all keys. A store that an older release
 	// has changed, or that a restore has filled, begins without it.
 	Covered bool
+	// HadMergeRoom says the same about the room for merges. A store from a snapshot begins without it too.
+	HadMergeRoom bool
 }
 
 // The flags of the record.
@@ -65,6 +67,7 @@ const (
 	flagCounted = 1 << iota
 	flagCovered
 	flagPassesCovered // only in a placeholder: the store that it has replaced had keys, and was covered
+	flagHadMergeRoom
 )
 
 const keySizesVersion = 1
@@ -77,6 +80,9 @@ func (c KeyCount) flags() (flags uint32) {
 	}
 	if c.Covered {
 		flags |= flagCovered
+	}
+	if c.HadMergeRoom {
+		flags |= flagHadMergeRoom
 	}
 	return flags
 }
@@ -95,19 +101,20 @@ func (c KeyCount) appendRecordWith(dst []byte, revision ident.Revision, flags ui
 // decodeKeyCount returns what a record says about a store in the given state. A record that is missing, stale, damaged
 // or newer says nothing. That is no error, because the keys can be counted again.
 func decodeKeyCount(record []byte, state *store.Applied) KeyCount {
-	if state.LiveKeys == 0 {
-		return KeyCount{Counted: true, Covered: true}
-	}
 	r := codec.Open(record, keySizesVersion)
 	revision, flags := ident.Revision(r.Uint64()), r.Uint32()
 	sizes := KeySizes{state.LiveKeys, int64(r.Uint64()), int64(r.Uint64()), int64(r.Uint64())}
 	if !r.Done() || revision != state.Revision {
 		flags = 0
 	}
+	hadMergeRoom := flags&flagHadMergeRoom != 0
+	if state.LiveKeys == 0 {
+		return KeyCount{Counted: true, Covered: true, HadMergeRoom: hadMergeRoom}
+	}
 	if flags&flagCounted == 0 {
 		sizes = KeySizes{Keys: state.LiveKeys}
 	}
-	return KeyCount{sizes, flags&flagCounted != 0, flags&flagCovered != 0}
+	return KeyCount{sizes, flags&flagCounted != 0, flags&flagCovered != 0, hadMergeRoom}
 }
 
 // keyCounter has the sizes of the keys as those at Open plus the changes since. So the applier can go on while
@@ -168,6 +175,13 @@ func (m *Machine) SetCovered() {
 	m.keys.mu.Lock()
 	defer m.keys.mu.Unlock()
 	m.keys.mu.atOpen.Covered = true
+}
+
+// SetHadMergeRoom is SetCovered for KeyCount.HadMergeRoom.
+func (m *Machine) SetHadMergeRoom() {
+	m.keys.mu.Lock()
+	defer m.keys.mu.Unlock()
+	m.keys.mu.atOpen.HadMergeRoom = true
 }
 
 // passesCovered reports whether the store that replaces this one is Covered. A store without keys passes nothing on:

@@ -58,7 +58,7 @@ func (r *harness) putRandomKeys(count, length int, lease ident.LeaseID) {
 func TestKeySizesRecord(t *testing.T) {
 	const golden = "01" + "0000000000000009" + "00000003" +
 		"0000000000000064" + "0000000000000002" + "0000000000000028" + "e3e48f75"
-	want, state := KeyCount{KeySizes{5, 100, 2, 40}, true, true}, store.Applied{Revision: 9, LiveKeys: 5}
+	want, state := KeyCount{KeySizes{5, 100, 2, 40}, true, true, false}, store.Applied{Revision: 9, LiveKeys: 5}
 	record := want.appendRecord(nil, 9)
 	if hex.EncodeToString(record) != golden || decodeKeyCount(record, &state) != want {
 		t.Errorf("%x is read as %+v", record, decodeKeyCount(record, &state))
@@ -106,12 +106,13 @@ func TestCountKeysBesideApplier(t *testing.T) {
 	}
 	r.checkKeyCount()
 	r.SetCovered()
-	r.apply(nil) // an entry without a revision stores both
+	r.SetHadMergeRoom()
+	r.apply(nil) // an entry without a revision stores all of that
 	r.close(true)
 
 	r = openHarness(t, fs, mvcc.Options{}, Options{})
 	defer r.close(false)
-	if r.checkKeyCount(); !r.KeyCount().Covered {
+	if r.checkKeyCount(); !r.KeyCount().Covered || !r.KeyCount().HadMergeRoom {
 		t.Error("a restart has forgotten that the disk had room")
 	}
 }

@@ -82,18 +82,21 @@ type compactState struct {
 	retained [retainOwners]atomic.Pointer[[]ident.Revision] // see Retain
 	// removedAtMerge is the value of progress.removed when the family of versions was last
 	// rewritten, or when the store was opened.
-	removedAtMerge  atomic.Int64
-	bytesSinceMerge int64 // bytes of batches since MakeRoom last merged
-	done            atomic.Int64
-	walked          atomic.Int64
-	dropped         atomic.Int64
-	removed         atomic.Int64
+	removedAtMerge atomic.Int64
+	triedToMerge   uint64 // the bytes of store.DB.Deletions when MakeRoom last merged, or tried to
+	done           atomic.Int64
+	walked         atomic.Int64
+	dropped        atomic.Int64
+	removed        atomic.Int64
 }
 
 func (d *compactState) open(db *store.DB) error {
 	p, err := readProgress(db)
 	d.removedAtMerge.Store(p.removed)
 	d.setProgress(p)
+	if p.walked.revision > max(p.done, 0)+1 {
+		db.NoteInterruptedSweep()
+	}
 	return err
 }
 
@@ -169,7 +172,7 @@ func (s *Store) CompactStep(rest func()) (done bool, err error) {
 		if err := b.Set(progressKey, appendProgress(nil, w.progress), nil); err != nil {
 			return false, store.WrapRead("move the cursor of the compaction", err)
 		}
-		s.compaction.bytesSinceMerge += max(int64(b.Len()), bytesBefore-w.bytesLeft)
+		s.db.NoteDeletions(max(int64(b.Len()), bytesBefore-w.bytesLeft))
 		if err := store.Commit(b); err != nil {
 			return false, store.WrapRead("commit a step of the compaction", err)
 		}

@@ -209,7 +209,7 @@ func (p *purger) step(from, end []byte, change func(b *pebble.Batch, key, value 
 	if err := it.Error(); err != nil || b.Empty() {
 		return next, err
 	}
-	p.s.compaction.bytesSinceMerge += int64(b.Len())
+	p.s.db.NoteDeletions(int64(b.Len()))
 	return next, store.Commit(b)
 }
 

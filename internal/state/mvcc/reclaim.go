@@ -183,14 +183,16 @@ func (s *Store) reclaim(ctx context.Context, merge bool) (err error) {
 }
 
 // MakeRoom keeps the deletions of a compaction from filling the disk: they take space until Pebble's tables are merged,
-// and a flush that does not fit stops the member. It merges once they amount to a quarter of the free space. After
-// store.ErrNoRoom the caller must wait and ask again. The other errors are those of Reclaim.
+// and a flush that does not fit stops the member. It merges once their tables take a quarter of the room, because
+// a merge of level 0 may have to copy all of them at once. After store.ErrNoRoom the caller must wait and ask again.
+// The other errors are those of Reclaim.
 func (s *Store) MakeRoom(ctx context.Context) error {
 	if s.db.Manual() {
 		return nil
 	}
-	if free := s.db.Free(); uint64(s.compaction.bytesSinceMerge) <= free/4 {
-		if free > 2*s.db.LevelBytes() {
+	written, merged := s.db.Deletions()
+	if room := s.db.SweepRoom(); written-max(merged, s.compaction.triedToMerge) <= room/4 {
+		if room > 2*s.db.LevelBytes() {
 			return nil // more than any flush takes; asking the store could wait for a sync of its manifest
 		}
 		if s.unsweptVersions()*s.deletedOverhead() < int64(s.db.LevelBytes()/smallSweepShare) {
@@ -204,7 +206,7 @@ func (s *Store) MakeRoom(ctx context.Context) error {
 		err = s.db.SpaceToFlush()
 	}
 	if err == nil {
-		s.compaction.bytesSinceMerge = 0
+		s.compaction.triedToMerge, _ = s.db.Deletions()
 	}
 	return err
 }

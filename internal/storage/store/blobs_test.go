@@ -16,6 +16,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"holdfast/internal/lib/crypt"
+	"holdfast/internal/testkit/fakedisk"
 )
 
 // testBlobs makes the helpers of other tests write large values into blob files.
@@ -93,7 +94,7 @@ func withLargeValues(t *testing.T, fs vfs.FS) *DB {
 
 // A merge copies large values only if many are deleted, a purge always does, and the size is right after a restart.
 func TestBlobSpace(t *testing.T) {
-	disk := newSmallDisk(1 << 40)
+	disk := fakedisk.New(fakedisk.Large)
 	mustAll(t, withLargeValues(t, disk).Close(true))
 	db := testOpen(t, disk, Options{})
 	before := blobNames(db)
@@ -104,17 +105,17 @@ func TestBlobSpace(t *testing.T) {
 	if after := blobNames(db); slices.ContainsFunc(before, func(name string) bool { return slices.Contains(after, name) }) {
 		t.Errorf("a purge has left %v of %v", after, before)
 	}
-	full := disk.used()
+	full := disk.Used("")
 	for i := 0; i < largeRecords; i += 2 {
 		mustAll(t, db.Delete(filledKey(i), pebble.NoSync))
 	}
 	mustAll(t, reclaim(t, db))
 	// Pebble's own readers, such as that of the tables' statistics, can keep replaced files for a moment.
-	for deadline := time.Now().Add(time.Minute); disk.used() > full*6/10 && time.Now().Before(deadline); {
+	for deadline := time.Now().Add(time.Minute); disk.Used("") > full*6/10 && time.Now().Before(deadline); {
 		time.Sleep(time.Millisecond)
 	}
 	db.awaitCleaner()
-	if used, said := disk.used(), int64(db.Usage()); used > full*6/10 || said < used*9/10 || said > used*11/10 {
+	if used, said := disk.Used(""), int64(db.Usage()); used > full*6/10 || said < used*9/10 || said > used*11/10 {
 		t.Errorf("%d of %d bytes are left, and the store says %d", used, full, said)
 	}
 	for i := range largeRecords {
@@ -147,9 +148,9 @@ func TestBlobLostWhileOpen(t *testing.T) {
 
 // A merge that is given up leaves no part of a blob file behind (store.S6).
 func TestUnfinishedBlobIsRemoved(t *testing.T) {
-	disk := newSmallDisk(1 << 40)
+	disk := fakedisk.New(fakedisk.Large)
 	db := withLargeValues(t, disk)
-	disk.size.Store(disk.used() + 256*LargeValueBytes) // less than a copy of the values
+	disk.Leave(256 * LargeValueBytes) // less than a copy of the values
 	mustAll(t, db.Set(filledKey(0), largeValue(0), pebble.NoSync), db.deleteRangeKeys(allKeys), db.Flush())
 	before := blobNames(db)
 	db.monitor.rewriting.Store(&rewriting{KeyRange: allKeys}) // other merges would not try to copy

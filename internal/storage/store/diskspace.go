@@ -34,7 +34,8 @@ type diskSpace struct {
 
 	mergeState
 
-	setAside atomic.Uint64 // see DB.SetAside
+	setAside, mergeRoom atomic.Uint64 // see DB.SetAside
+
 	lastFree atomic.Uint64 // the last result of free, for callers that must not ask the file system
 	replaced atomic.Uint64 // bytes of replaced files that were still on disk at the last call of DB.Garbage
 	wanted   atomic.Uint64 // the greatest size of the output of the last work that did not fit
@@ -52,11 +53,29 @@ func (r *diskSpace) free() uint64 {
 	return free
 }
 
-// SetAside tells the store how many free bytes its owner keeps for deletions, on top of Options.ReserveBytes.
-func (db *DB) SetAside(bytes uint64) { db.monitor.disk.setAside.Store(bytes) }
+// SetAside tells the store how many free bytes its owner keeps for deletions and for merges, on top of
+// Options.ReserveBytes. Merges may take the room for merges, but it is no reason to keep garbage or to copy values.
+func (db *DB) SetAside(deletions, merges uint64) {
+	db.monitor.disk.setAside.Store(deletions)
+	db.monitor.disk.mergeRoom.Store(merges)
+}
+
+// MergingBytes returns the disk space that merges take only for a while: their unfinished output, and the files that
+// they have replaced. It reads no file.
+func (db *DB) MergingBytes() uint64 {
+	m := db.Metrics()
+	bytes := uint64(max(m.Compact.InProgressBytes, 0)) + m.Table.ZombieSize + m.Table.ObsoleteSize
+	bytes += m.BlobFiles.ObsoleteSize + db.garbage.heldBlobs.Load()
+	if shrinking := db.monitor.shrinker.current(); shrinking != nil {
+		bytes += shrinking.bytes // it has reserved them
+	}
+	return bytes
+}
 
 // remainder returns these free bytes without those that are set aside.
-func (r *diskSpace) remainder(free uint64) uint64 { return free - min(free, r.setAside.Load()) }
+func (r *diskSpace) remainder(free uint64) uint64 {
+	return free - min(free, r.setAside.Load()+r.mergeRoom.Load())
+}
 
 // aboveReserve returns the part of these free bytes that the store can take without making its owner refuse writes.
 func (r *diskSpace) aboveReserve(free uint64) uint64 {

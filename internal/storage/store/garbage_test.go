@@ -9,6 +9,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"holdfast/internal/testkit/fakedisk"
 )
 
 // reclaim frees the space of deleted records, as the owner of a store does.
@@ -27,7 +29,7 @@ func separateAll(t *testing.T, db *DB) (err error) {
 func TestPinnedSpace(t *testing.T) {
 	const half = largeRecords / 2 * 3 * LargeValueBytes
 	for _, reader := range []string{"snapshot", "snapshot and restart", "iterator"} {
-		disk := newSmallDisk(1 << 40)
+		disk := fakedisk.New(fakedisk.Large)
 		db := withLargeValues(t, disk)
 		var pin io.Closer
 		if reader == "iterator" {

@@ -19,9 +19,11 @@ func (db *DB) Merge(ctx context.Context) error {
 	if db.manual {
 		return nil
 	}
+	written, _ := db.Deletions() // later ones may miss the merge
 	if err := db.merge(ctx, allKeys); err != nil {
 		return err
 	}
+	db.monitor.deletions.merged.Store(written)
 	return db.surveyTables()
 }
 

@@ -30,6 +30,8 @@ type mergeState struct {
 	unchecked atomic.Uint64
 	refused   atomic.Bool // a merge was given up, and none has waited since
 	blocked   atomic.Bool // the last merge did not fit, and Pebble will choose it again
+	// givenUp counts the merges that were given up since the last one that has written its files.
+	givenUp atomic.Int32
 
 	// skipped has the last table of each merge that was refused as too large, since the last one that was tried. A
 	// merge that Pebble chooses again is tried, so refusals cannot become a busy loop. Pebble's lock guards it.
@@ -99,12 +101,17 @@ func (r *diskSpace) mergeEnds(merge pebble.CompactionInfo) {
 	if givenUp {
 		r.refused.Store(true)
 		r.wanted.Store(bytes)
+		r.givenUp.Add(1)
 		r.lastFloor.Store(0)
 	} else if floor := r.floor.Load(); floor > 0 { // otherwise it has written no file
 		r.lastFloor.Store(floor)
+		r.givenUp.Store(0)
 	}
 	r.blocked.Store(givenUp && onlyLevel0)
 }
+
+// RefusedMerges returns how many merges in a row did not fit. The last one needs RoomToReclaim.
+func (db *DB) RefusedMerges() int { return int(db.monitor.disk.givenUp.Load()) }
 
 // MergesBlocked reports whether Pebble keeps repeating a merge that does not fit. Merge and FreeWaste then wait until
 // the disk has RoomToReclaim.

@@ -26,6 +26,7 @@ type monitor struct {
 	stalled     atomic.Bool   // writes wait for flushes or compactions
 	stallWrites atomic.Uint64 // writes to tables while stalled was set
 	disk        diskSpace
+	deletions   deletionCount
 	spans       spans
 	shrinker    shrinker
 	rewriting   atomic.Pointer[rewriting] // nil unless a rewrite is under way
@@ -116,7 +117,8 @@ func (a *monitor) listener() *pebble.EventListener {
 		ManifestCreated: func(info pebble.ManifestCreateInfo) {
 			a.manifest.Store(&info.Path)
 		},
-		FlushEnd: func(pebble.FlushInfo) {
+		FlushEnd: func(info pebble.FlushInfo) {
+			a.deletions.flushed(len(info.Output))
 			a.flushes.Add(1)
 			wakeup.Signal(a.changed)
 		},

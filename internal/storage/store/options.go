@@ -22,6 +22,9 @@ const (
 	DefaultMaxOpenFiles    = 1000
 )
 
+// MaxMemTables is the number of memtables at which writes wait for a flush.
+const MaxMemTables = 6
+
 // Options configure an open store. The zero value of a field stands for its default. A callback must not call the store
 // or block, because Pebble may hold its locks. Callbacks are meant to send on a channel that has space.
 type Options struct {
@@ -103,7 +106,7 @@ func pebbleOptions(fs vfs.FS, o Options, a *monitor) *pebble.Options {
 		DisableWAL:                  true,
 		CacheSize:                   o.BlockCacheBytes + 2*int64(o.MemTableBytes), // Pebble deducts all memtables, and keeps two
 		MemTableSize:                o.MemTableBytes,
-		MemTableStopWritesThreshold: 6,
+		MemTableStopWritesThreshold: MaxMemTables,
 		MaxOpenFiles:                o.MaxOpenFiles,
 		L0CompactionThreshold:       12, // half as many flushes start a compaction
 		L0CompactionFileThreshold:   500,

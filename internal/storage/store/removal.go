@@ -70,7 +70,7 @@ func (r *Removal) Set(key, value []byte) error {
 func (r *Removal) write(key []byte, do func(w *TableWriter) error) (err error) {
 	t := &r.open[key[0]]
 	if t.w != nil && (t.ranges >= removalRanges || t.w.Size() >= removalBytes || t.end != nil && Compare(key, t.end) >= 0) {
-		if err := t.finish(); err != nil {
+		if err := r.finishTable(t); err != nil {
 			return err
 		}
 	}
@@ -86,19 +86,21 @@ func (r *Removal) write(key []byte, do func(w *TableWriter) error) (err error) {
 	return do(t.w)
 }
 
-func (t *removalTable) finish() error {
+// finishTable ends a table, and counts it among the deletions of sweeps.
+func (r *Removal) finishTable(t *removalTable) error {
 	w := t.w
 	if w == nil {
 		return nil
 	}
 	*t = removalTable{}
+	r.db.monitor.deletions.written.Add(uint64(w.Size()) + tableOverhead)
 	return w.Close()
 }
 
 // finish finishes the tables of all families.
 func (r *Removal) finish() (err error) {
 	for family := range r.open {
-		err = errors.Join(err, r.open[family].finish())
+		err = errors.Join(err, r.finishTable(&r.open[family]))
 	}
 	return err
 }

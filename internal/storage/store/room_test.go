@@ -5,55 +5,20 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"strings"
-	"sync/atomic"
-	"syscall"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
-	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+
+	"holdfast/internal/testkit/fakedisk"
 )
-
-// smallDisk is a file system of a given size for the directory data/store. Writes fail when it is full.
-type smallDisk struct {
-	vfs.FS
-	size atomic.Int64
-	full atomic.Bool // a write has failed
-}
-
-func newSmallDisk(size int64) *smallDisk {
-	d := new(smallDisk)
-	d.size.Store(size)
-	d.FS = errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
-		if op.Kind == errorfs.OpFileWrite && d.used() >= d.size.Load() {
-			d.full.Store(true)
-			return syscall.ENOSPC
-		}
-		return nil
-	}))
-	return d
-}
-
-func (d *smallDisk) used() (bytes int64) {
-	names, _ := d.List("data/store")
-	for _, name := range names {
-		if info, err := d.Stat("data/store/" + name); err == nil {
-			bytes += info.Size()
-		}
-	}
-	return bytes
-}
-
-func (d *smallDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
-	return vfs.DiskUsage{AvailBytes: uint64(max(0, d.size.Load()-d.used())), TotalBytes: uint64(d.size.Load())}, nil
-}
 
 const filledRecords = 2000
 
 func filledKey(i int) []byte { return AppendKey(nil, FamilyVersion, fmt.Sprintf("%05d", i)) }
 
 // filled returns a store with 8 MB of random records in its last level.
-func filled(t *testing.T, disk *smallDisk) *DB {
+func filled(t *testing.T, disk *fakedisk.Disk) *DB {
 	t.Helper()
 	if err := Create(disk, "data/store", testIdentity, nil); err != nil {
 		t.Fatal(err)
@@ -85,10 +50,10 @@ func filled(t *testing.T, disk *smallDisk) *DB {
 func TestMergeOnAFullDisk(t *testing.T) {
 	for _, how := range []string{"batches", "a removal"} {
 		t.Run(how, func(t *testing.T) {
-			disk := newSmallDisk(1 << 30)
+			disk := fakedisk.New(1 << 30)
 			db := filled(t, disk)
-			before := disk.used()
-			disk.size.Store(before + 2<<20)
+			before := disk.Used("")
+			disk.Leave(2 << 20)
 			r := db.NewRemoval()
 			defer r.Close()
 			remove := r.Delete
@@ -109,8 +74,8 @@ func TestMergeOnAFullDisk(t *testing.T) {
 				err = reclaim(t, db)
 			}
 			db.awaitCleaner()
-			if after := disk.used(); err != nil || after > before*85/100 || disk.full.Load() {
-				t.Errorf("%d of %d bytes are left, the disk was full: %v; %v", after, before, disk.full.Load(), err)
+			if after := disk.Used(""); err != nil || after > before*85/100 || disk.Refused("") {
+				t.Errorf("%d of %d bytes are left, the disk was full: %v; %v", after, before, disk.Refused(""), err)
 			}
 		})
 	}
@@ -118,20 +83,20 @@ func TestMergeOnAFullDisk(t *testing.T) {
 
 // A merge that does not fit is given up before the disk is full, and the store goes on (store.S6).
 func TestMergeIsGivenUp(t *testing.T) {
-	disk := newSmallDisk(1 << 30)
+	disk := fakedisk.New(1 << 30)
 	db := filled(t, disk)
 	// With much free space, the flush makes one table that covers the whole store.
 	if err := errors.Join(db.Delete(filledKey(0), pebble.NoSync), db.Delete(filledKey(filledRecords-1), pebble.NoSync), db.Flush()); err != nil {
 		t.Fatal(err)
 	}
-	disk.size.Store(disk.used() + 100<<10)
-	if err := db.Compact(t.Context(), firstKey, lastKey, false); !errors.Is(err, ErrNoRoom) || disk.full.Load() {
-		t.Fatalf("the merge says %v; the disk was full: %v", err, disk.full.Load())
+	disk.Leave(100 << 10)
+	if err := db.Compact(t.Context(), firstKey, lastKey, false); !errors.Is(err, ErrNoRoom) || disk.Refused("") {
+		t.Fatalf("the merge says %v; the disk was full: %v", err, disk.Refused(""))
 	}
 	if err := db.Merge(t.Context()); !errors.Is(err, ErrNoRoom) || !strings.Contains(err.Error(), "flush") {
 		t.Errorf("Merge without room for a flush says %v", err)
 	}
-	disk.size.Store(1 << 30)
+	disk.Leave(1 << 30)
 	if err := errors.Join(apply(db, 1), db.Merge(t.Context())); err != nil {
 		t.Errorf("with room: %v", err)
 	}
@@ -140,11 +105,11 @@ func TestMergeIsGivenUp(t *testing.T) {
 // Beside a reader, merges free nothing. Many of them in a row leave as much room as the first one, although nobody
 // measures the replaced files in between (store.S6).
 func TestMergesInARowLeaveTheSameRoom(t *testing.T) {
-	disk := newSmallDisk(1 << 30)
+	disk := fakedisk.New(1 << 30)
 	db := filled(t, disk)
 	reader, err := db.NewIter(nil)
 	mustAll(t, err)
-	disk.size.Store(disk.used() + 4*int64(db.LevelBytes()))
+	disk.Leave(4 * int64(db.LevelBytes()))
 	mergeAt := func(record int) error {
 		mustAll(t, db.Delete(filledKey(record), pebble.NoSync))
 		return db.Compact(t.Context(), filledKey(record), filledKey(record+1), false)
@@ -163,7 +128,7 @@ func TestMergesInARowLeaveTheSameRoom(t *testing.T) {
 	db.awaitCleaner()
 	mustAll(t, mergeAt(record))
 	db.awaitCleaner()
-	disk.size.Store(disk.used() + int64(db.LevelBytes()))
+	disk.Leave(int64(db.LevelBytes()))
 	_, err = db.Garbage()
 	mustAll(t, err, mergeAt(record+10))
 }
@@ -182,7 +147,7 @@ func TestBytesAfterClose(t *testing.T) {
 
 // overfill adds flushes of random records all over a filled store, without any merge. It then opens the store with this
 // many bytes free. Each pause after a merge was given up calls postpone.
-func overfill(t *testing.T, disk *smallDisk, flushes int, free int64, postpone func(uint64, <-chan struct{})) *DB {
+func overfill(t *testing.T, disk *fakedisk.Disk, flushes int, free int64, postpone func(uint64, <-chan struct{})) *DB {
 	t.Helper()
 	mustAll(t, filled(t, disk).Close(true))
 	db := testOpen(t, disk, Options{ManualCompactions: true})
@@ -193,14 +158,14 @@ func overfill(t *testing.T, disk *smallDisk, flushes int, free int64, postpone f
 		mustAll(t, db.Flush())
 	}
 	mustAll(t, db.Close(true))
-	disk.size.Store(disk.used() + free)
+	disk.Leave(free)
 	// With these sizes the last level follows level 0, so that a merge of level 0 takes the whole store.
 	return testOpen(t, disk, Options{MemTableBytes: 256 << 10, LevelBytes: 11 << 20, Postpone: postpone})
 }
 
 // A merge that only balances levels does not start if it cannot fit. So it causes no pause, and others get their turn.
 func TestOversizedMergeDoesNotStart(t *testing.T) {
-	disk := newSmallDisk(1 << 30)
+	disk := fakedisk.New(1 << 30)
 	db := overfill(t, disk, 8, 6<<20, func(uint64, <-chan struct{}) { t.Error("a merge has started and was given up") })
 	for db.Metrics().Levels[0].TablesCount >= 8 { // until Pebble has merged level 0 within itself instead
 		<-db.Changed()
@@ -212,7 +177,7 @@ func TestOversizedMergeDoesNotStart(t *testing.T) {
 
 // If Pebble repeats a merge that does not fit, the store says so. The room that it asks for ends that.
 func TestBlockedMergesAreReported(t *testing.T) {
-	disk, paused := newSmallDisk(1<<30), make(chan uint64)
+	disk, paused := fakedisk.New(1<<30), make(chan uint64)
 	db := overfill(t, disk, 8, 1500<<10, func(missing uint64, closing <-chan struct{}) {
 		for range 2 { // the test looks at the store in between
 			select {
@@ -228,7 +193,7 @@ func TestBlockedMergesAreReported(t *testing.T) {
 	if missing == 0 || db.Free()+missing > db.RoomToReclaim()+db.LevelBytes() {
 		t.Errorf("the store misses %d bytes beside %d, but asks for %d", missing, db.Free(), db.RoomToReclaim())
 	}
-	disk.size.Store(disk.used() + int64(db.RoomToReclaim()))
+	disk.Leave(int64(db.RoomToReclaim()))
 	for <-paused; db.MergesBlocked(); {
 		select {
 		case <-db.Changed():
@@ -241,7 +206,7 @@ func TestBlockedMergesAreReported(t *testing.T) {
 // The room that the store asks for is enough for its work, also beside the space that is set aside.
 func TestRoomAskedForIsEnough(t *testing.T) {
 	const mib = 1 << 20
-	disk := newSmallDisk(0)
+	disk := fakedisk.New(fakedisk.Large)
 	r := &diskSpace{fs: disk, levelBytes: 4 * mib, reserveBytes: 16 * mib}
 	amounts := []uint64{0, mib, 5 * mib, 12 * mib, 13 * mib, 40 * mib, 500 * mib}
 	for _, setAside := range amounts {
@@ -250,7 +215,7 @@ func TestRoomAskedForIsEnough(t *testing.T) {
 				r.setAside.Store(setAside)
 				r.replaced.Store(replaced)
 				for _, more := range amounts {
-					disk.size.Store(int64(r.enoughFor(output) + more))
+					disk.Leave(int64(r.enoughFor(output) + more))
 					if err := r.roomFor(output); err != nil {
 						t.Fatalf("with %d bytes set aside and %d replaced: %v", setAside, replaced, err)
 					}
@@ -262,7 +227,7 @@ func TestRoomAskedForIsEnough(t *testing.T) {
 
 // A flush writes small files for each span, so room for the memtables alone is not enough.
 func TestFlushNeedsRoomForItsFiles(t *testing.T) {
-	db := filled(t, newSmallDisk(1<<30))
+	db := filled(t, fakedisk.New(1<<30))
 	m, spans := db.Metrics(), uint64(len(db.monitor.spans.findEnds()))
 	if need := db.flushBytes(m); spans == 0 || need < m.MemTable.Size+spans*4096 {
 		t.Errorf("a flush over %d spans is said to take %d bytes", spans, need)

@@ -12,6 +12,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+
+	"holdfast/internal/testkit/fakedisk"
 )
 
 // shrinkOptions have a reserve that no disk of these tests reaches, so waste is freed only by shrinking files.
@@ -180,12 +182,12 @@ func TestShrinkingFindsDamage(t *testing.T) {
 // however many there are. The waste is freed afterwards, also beside a snapshot (store.S6).
 func TestShrinkingLeavesRoom(t *testing.T) {
 	const records, free = 250, 1200 << 10
-	disk := newSmallDisk(1 << 40)
+	disk := fakedisk.New(fakedisk.Large)
 	withWaste(t, disk, records)
 	db := testOpen(t, disk, shrinkOptions)
 	db.awaitCleaner()
-	before := disk.used()
-	disk.size.Store(before + free)
+	before := disk.Used("")
+	disk.Leave(free)
 	it, err := db.NewIter(nil)
 	mustAll(t, err)
 	for range 5 {
@@ -198,8 +200,8 @@ func TestShrinkingLeavesRoom(t *testing.T) {
 	}
 	snapshot := db.Snapshot()
 	mustAll(t, it.Close(), db.FreeWaste(t.Context()), snapshot.Close())
-	if left := int64(db.Bytes().Versions); left > before*6/10 || disk.full.Load() {
-		t.Errorf("%d of %d bytes are left, and the disk was full: %v", left, before, disk.full.Load())
+	if left := int64(db.Bytes().Versions); left > before*6/10 || disk.Refused("") {
+		t.Errorf("%d of %d bytes are left, and the disk was full: %v", left, before, disk.Refused(""))
 	}
 	checkOddRecords(t, db, records)
 }

@@ -313,6 +313,9 @@ func (db *DB) Changed() <-chan struct{} { return db.monitor.changed }
 // LevelBytes returns Options.LevelBytes, to which the sizes of tables and merges are proportional.
 func (db *DB) LevelBytes() uint64 { return db.monitor.disk.levelBytes }
 
+// DefaultReserve returns the reserve that fits LevelBytes.
+func (db *DB) DefaultReserve() uint64 { return reserveLevels * db.LevelBytes() }
+
 // Close closes the store. If flush is true, it flushes first; otherwise the next Open finds the store at its last
 // durable position. All snapshots and iterators must have been closed; see AwaitReaders. If a failure has ended one of
 // Pebble's goroutines, Close leaves the files open until the process ends, because Pebble would wait for it forever.

@@ -32,6 +32,7 @@ import (
 	"holdfast/internal/storage/datadir"
 	"holdfast/internal/storage/store"
 	"holdfast/internal/storage/wal"
+	"holdfast/internal/testkit/fakedisk"
 	"holdfast/internal/testkit/script"
 )
 
@@ -58,7 +59,7 @@ type scene struct {
 	dir      *datadir.Dir
 	source   *machine.Machine
 	stop     func()
-	disk     *gaugedDisk
+	disk     *quotaDisk
 
 	raft      RaftState
 	wrong     bool
@@ -71,22 +72,17 @@ type scene struct {
 	out []string
 }
 
-// gaugedDisk shows a chosen free space, which a hidden quota may deny.
-type gaugedDisk struct {
-	vfs.FS
-	free  uint64
+// quotaDisk may refuse the tables of a snapshot, as a quota does that its free space does not show.
+type quotaDisk struct {
+	*fakedisk.Disk
 	quota bool
 }
 
-func (d *gaugedDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
-	return vfs.DiskUsage{AvailBytes: d.free, TotalBytes: 1 << 40}, nil
-}
-
-func (d *gaugedDisk) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
+func (d *quotaDisk) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	if d.quota && strings.Contains(name, "/incoming/") {
 		return nil, syscall.EDQUOT
 	}
-	return d.FS.Create(name, category)
+	return d.Disk.Create(name, category)
 }
 
 func (s *scene) check(err error) {
@@ -139,7 +135,7 @@ func (s *scene) createFiles(fs vfs.FS, from, to ident.Identity) {
 
 func newScene(t *testing.T) script.Subject {
 	s := &scene{t: t, offered: map[string]*Incoming{}, sending: map[ident.MemberID]transport.Source{}}
-	fs := &gaugedDisk{FS: vfs.NewMem(), free: 1 << 40}
+	fs := &quotaDisk{Disk: fakedisk.New(fakedisk.Large)}
 	s.disk = fs
 	from := ident.Identity{Cluster: 9, Member: 1, Incarnation: 1}
 	to := ident.Identity{Cluster: 9, Member: 2, Incarnation: 2}
@@ -240,7 +236,8 @@ func (s *scene) Do(c script.Command) {
 	case "wrong":
 		s.wrong = true
 	case "disk":
-		s.disk.free, s.disk.quota = uint64(c.Int("free"))<<20, c.Has("quota")
+		s.disk.Show(int64(c.Int("free")) << 20)
+		s.disk.quota = c.Has("quota")
 	case "wait":
 		s.check(clock.Sleep(s.t.Context(), clock.System(), time.Duration(c.Int("seconds"))*time.Second))
 	case "stop":

@@ -28,6 +28,7 @@ func (s *state) space(ownAlarm bool) space.Verdict {
 		Disk: &space.Disk{
 			Known: told.freeBytes.known, Free: told.freeBytes.value, Reserve: told.reserve.or(0),
 			NoInodes: noInodes, WasFull: ownAlarm, Deletion: told.setAside.or(0), Counted: true, Covered: true,
+			MergeRoom: told.mergeRoom.or(0), HadMergeRoom: true,
 		},
 		LogBlocked: logBlocked, Alarmed: ownAlarm, OwnAlarm: ownAlarm,
 		Quota: (*pb.StatusResponse)(s.status).GetDbSizeQuota(), Live: s.liveBytes(),
@@ -65,7 +66,8 @@ func (f *facts) checkSpace(r *findingList, m *member) {
 		if m.observer {
 			id = "observer-disk-space"
 		}
-		r.add(id, m, "free", size(free.value), "reserve", size(told.reserve.or(0)+told.setAside.or(0)))
+		kept := told.reserve.or(0) + told.setAside.or(0) + told.mergeRoom.or(0)
+		r.add(id, m, "free", size(free.value), "reserve", size(kept))
 	}
 	if !m.observer { // it has no quota
 		f.checkQuota(r, m)

@@ -42,7 +42,7 @@ func (m *member) wayOut(v space.Verdict) string {
 		return adviceNoFiles
 	case m.metrics.reclaimLacks.above(0):
 		return adviceRoomToReclaim
-	case v.Remainder > 4*m.metrics.reserve.or(0): // with less, a shortage returns whenever the log grows
+	case v.Remainder-v.MergeRoom > 4*m.metrics.reserve.or(0): // with less, a shortage returns when the log grows
 		return adviceHasSpace
 	case m.pinnedBytes() > 0:
 		return advicePinned

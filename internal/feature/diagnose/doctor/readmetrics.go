@@ -64,7 +64,7 @@ type metrics struct {
 
 	freeBytes, diskBytes, reserve, liveBytes, quota maybe[int64]
 	setAside, uncovered, reclaimLacks, pinned       maybe[int64]
-	keptNames                                       maybe[int64]
+	keptNames, mergeRoom                            maybe[int64]
 	snapshotLacks, removedBytes                     maybe[int64]
 	leasesPostponed                                 maybe[int64]
 	lacking                                         space.Cause // it counts only if uncovered is known
@@ -168,6 +168,7 @@ func readMetrics(s samples) metrics {
 		diskBytes:       s.integer("holdfast_disk_total_bytes"),
 		liveBytes:       s.integer("holdfast_live_bytes"),
 		quota:           s.integer("etcd_server_quota_backend_bytes"),
+		mergeRoom:       s.integer("holdfast_space_merge_room_bytes"),
 		setAside:        s.integer("holdfast_space_set_aside_bytes"),
 		uncovered:       s.integer("holdfast_space_uncovered_bytes"),
 		reclaimLacks:    s.integer("holdfast_reclaim_missing_bytes"),

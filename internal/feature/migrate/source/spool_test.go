@@ -3,7 +3,6 @@ package source
 import (
 	"context"
 	"fmt"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 
@@ -11,6 +10,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/testkit/fakedisk"
 	"holdfast/internal/testkit/virtualtime"
 )
 
@@ -67,21 +67,11 @@ func TestSpool(t *testing.T) {
 	}
 }
 
-// fullDisk has no room for files while free is 0.
-type fullDisk struct {
-	vfs.FS
-	free atomic.Uint64
-}
-
-func (f *fullDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
-	return vfs.DiskUsage{AvailBytes: f.free.Load(), TotalBytes: 1 << 30}, nil
-}
-
 // TestFullSpool: while the disk has no room, the watch waits, and nothing is lost.
 func TestFullSpool(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		disk := &fullDisk{FS: vfs.NewMem()}
-		disk.free.Store(10_000)
+		disk := fakedisk.New(1 << 30)
+		disk.Show(10_000)
 		s := NewSpool(SpoolOptions{FS: disk, Dir: "d", MemoryBytes: 1000, FileBytes: 4000, MinFree: 5000})
 		last := 0
 		go func() {
@@ -90,20 +80,20 @@ func TestFullSpool(t *testing.T) {
 					t.Error(err)
 				}
 				last = n
-				disk.free.Store(0)
+				disk.Show(0)
 			}
 		}()
 		synctest.Wait()
 		if last == 100 || last < 2 {
 			t.Fatalf("%d revisions are in the spool of a full disk", last)
 		}
-		disk.free.Store(1 << 20)
+		disk.Show(1 << 20)
 		for n := 2; n <= 100; n++ {
 			b, err := s.Take(t.Context(), 0)
 			if err != nil || b.Revisions[0].Number != ident.Revision(n) {
 				t.Fatalf("%+v, %v came where revision %d was due", b, err, n)
 			}
-			disk.free.Store(1 << 20)
+			disk.Show(1 << 20)
 		}
 	})
 }
