@@ -76,6 +76,10 @@ func (l line) cells(f record.Figures) ([]string, error) {
 		if !measured {
 			return nil, fmt.Errorf("the record of %s lacks the metric %q", l.record, metric)
 		}
+		if l.own {
+			cells = append(cells, rounded(ours))
+			continue
+		}
 		other := "no figure"
 		if value, measured := f.Etcd[metric]; measured {
 			other = rounded(value)

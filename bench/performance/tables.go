@@ -8,9 +8,10 @@ type table struct {
 
 // A line shows metrics of one record, each in a column.
 type line struct {
-	record  string // a pair of bench/hardware, or a row of bench/rows
+	record  string // a pair of bench/hardware, a row of bench/rows, or an input of bench/commands
 	label   string
 	metrics []string
+	own     bool // etcd has no such work
 }
 
 var rowHeadings = []string{"row", "figure", "Holdfast (etcd)"}
@@ -44,11 +45,35 @@ var tables = map[string]table{
 		row("members-put", "cpu/op", "CPU per put, in µs"),
 		row("members-put", "rate", "puts a second"),
 		row("memory", "RSS after reads", "resident memory, in MiB"),
+		row("semaphore", "cpu/release", "CPU per release, in µs"),
+		row("semaphore", "sent/release", "sent per release, in kB"),
 	}},
 	"faults": {rowHeadings, []line{
 		row("members-failover", "kill -9, p50", "median time until the next write, in ms"),
 		row("fault-follower-log", "served", "requests served, in %"),
 		row("fault-follower-log", "watch behind, longest", "longest delay of a watch, in ms"),
+	}},
+	"commands": {[]string{"input", "command", "seconds of CPU", "peak memory in MiB"}, []line{
+		command("small", "get --prefix"),
+		ownCommand("small", "export"),
+		ownCommand("small", "load"),
+		ownCommand("small", "load --dry-run"),
+		command("small", "del --prefix"),
+		ownCommand("small", "undelete --prefix"),
+		ownCommand("small", "undelete --since"),
+		ownCommand("small", "du"),
+		command("small", "make-mirror"),
+		ownCommand("small", "backup"),
+		ownCommand("small", "restore"),
+		command("large", "get --prefix"),
+		ownCommand("large", "export"),
+		ownCommand("large", "load"),
+		ownCommand("large", "undelete --prefix"),
+		command("awkward", "get --prefix"),
+		ownCommand("awkward", "export"),
+		ownCommand("awkward", "load"),
+		ownCommand("awkward", "undelete --prefix"),
+		ownCommand("awkward", "undelete --since"),
 	}},
 	"costs": {[]string{"row", "work", "ms of CPU"}, []line{
 		row("cost-1kB", "cpu, hash", "`HashKV`"),
@@ -63,7 +88,22 @@ var tables = map[string]table{
 
 func pair(name, request string) line {
 	metrics := []string{request + ": median in ms", request + ": % failed", "syncs a second", "ms of CPU a second"}
-	return line{name, request, metrics}
+	return line{record: name, label: request, metrics: metrics}
 }
 
-func row(name, metric, label string) line { return line{name, label, []string{metric}} }
+func row(name, metric, label string) line {
+	return line{record: name, label: label, metrics: []string{metric}}
+}
+
+// command returns the line of a row of bench/commands that etcdctl also has.
+func command(input, name string) line {
+	metrics := []string{name + ": s of CPU", name + ": MiB"}
+	return line{record: "commands-" + input, label: "`" + name + "`", metrics: metrics}
+}
+
+// ownCommand is like command, for a row that only Holdfast has.
+func ownCommand(input, name string) line {
+	l := command(input, name)
+	l.own = true
+	return l
+}
