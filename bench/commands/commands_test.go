@@ -90,14 +90,17 @@ func TestGrowthIsMarked(t *testing.T) {
 	}{
 		{"load", cost{cpu: 11 * time.Second, peak: 500 << 20}, ""},
 		{"load", cost{cpu: 10 * time.Second, memberCPU: 30 * time.Second, peak: 500 << 20}, "TIME GROWS"},
+		{"load", cost{cpu: 16 * time.Second, peak: 500 << 20}, "TIME GROWS"},
+		{"load", cost{cpu: 100 * time.Second, peak: 500 << 20}, "TIME GROWS, FAILED"},
 		{"export", cost{cpu: 10 * time.Second, peak: 60 << 20}, ""},
-		{"export", cost{cpu: 10 * time.Second, peak: 500 << 20}, "MEMORY GROWS"},
+		{"export", cost{cpu: 10 * time.Second, peak: 500 << 20}, "MEMORY GROWS, FAILED"},
 		{"put", cost{cpu: time.Second, peak: 50 << 20}, ""},
-		{"put", cost{cpu: 10 * time.Second, peak: 50 << 20}, "TIME GROWS"},
+		{"put", cost{cpu: 10 * time.Second, peak: 50 << 20}, "TIME GROWS, FAILED"},
 	} {
 		var out bytes.Buffer
-		marked := report{fewer: map[string]cost{c.row: fewer}, full: map[string]cost{c.row: c.full}}.print(&out)
-		if (marked == 1) != (c.want != "") || !strings.Contains(out.String(), c.want) {
+		failed := report{fewer: map[string]cost{c.row: fewer}, full: map[string]cost{c.row: c.full}}.print(&out)
+		got := regexp.MustCompile(`\w+ GROWS.*`).FindString(out.String())
+		if got != c.want || (failed == 1) != strings.HasSuffix(c.want, "FAILED") {
 			t.Errorf("%s with %+v: want %q in\n%s", c.row, c.full, c.want, &out)
 		}
 	}

@@ -3,8 +3,8 @@
 //	B1  Each input runs at two sizes a factor of ten apart, each time at a new member.
 //	B2  A row counts only if its output shows that it has done its job. Otherwise the run fails.
 //	B3  A row that etcdctl or etcdutl has also runs with that program, at an etcd with the same keys.
-//	B4  The run fails if the CPU time or the memory of a row grows faster than its job. Times depend on what else the
-//	    machine does, so a missed aim is only printed.
+//	B4  A row is marked if its CPU time or memory grows faster than its job, and fails the run if it grows much faster.
+//	    Times depend on what else the machine does, so a missed aim is only printed.
 //
 // Use: go run -C bench ./commands -help
 package main
@@ -61,19 +61,19 @@ func run(ctx context.Context, names []string, scale float64, etcdVersion, binary
 	if programs.etcd != "" {
 		records = record.Begin(method, binary, programs.etcd)
 	}
-	marked := 0
+	failed := 0
 	for _, in := range chosen {
 		r, err := measureInput(ctx, programs, in)
 		if err != nil {
 			return fmt.Errorf("%s: %w", in.name, err)
 		}
-		marked += r.print(os.Stdout)
+		failed += r.print(os.Stdout)
 		if err := records.Save("commands-"+in.name, r.figures()); err != nil {
 			return err
 		}
 	}
-	if marked > 0 {
-		return fmt.Errorf("rows that grow faster than their job: %d", marked)
+	if failed > 0 {
+		return fmt.Errorf("rows that grow much faster than their job: %d", failed)
 	}
 	return nil
 }

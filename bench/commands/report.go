@@ -10,12 +10,19 @@ import (
 	"holdfast/bench/record"
 )
 
-const (
-	// tolerance is the factor by which a cost may outgrow its job. Caches and the collector make up to that.
-	tolerance = 2
-	// Smaller costs are within the noise of a process's start, and of the member's work in the background.
-	cpuNoise    = 150 * time.Millisecond
-	memoryNoise = 32 << 20
+// leeway says by how much a cost may outgrow its job: by a factor, and then by some noise.
+type leeway struct {
+	factor float64
+	cpu    time.Duration
+	memory float64
+}
+
+var (
+	// A row beyond marking is worth a look. Its noise is that of a process's start.
+	marking = leeway{factor: 1.5, cpu: 150 * time.Millisecond, memory: 32 << 20}
+	// A row beyond failing fails the run. Quadratic work has the factor sizeFactor. A store that outgrows its caches
+	// makes up to 3, and any row may meet a flush of what earlier rows have written.
+	failing = leeway{factor: 4, cpu: time.Second, memory: 32 << 20}
 )
 
 // aims has the most time that a row should take with the input small, as a multiple of that of aimBase.
@@ -35,26 +42,26 @@ type report struct {
 	etcd        map[string]cost // at the full size
 }
 
-// marks returns which costs of a row have grown faster than its job (B4).
-func marks(r row, fewer, full cost) (marked []string) {
-	work, memory := time.Duration(1), int64(1)
+// marks returns which costs of a row have outgrown its job by more than l (B4).
+func (l leeway) marks(r row, fewer, full cost) (marked []string) {
+	work, memory := l.factor, l.factor
 	if r.job == linear {
-		work = sizeFactor
+		work *= sizeFactor
 	}
 	if r.job == linear && !r.streams {
-		memory = sizeFactor
+		memory *= sizeFactor
 	}
-	if full.allCPU() > tolerance*work*fewer.allCPU()+cpuNoise {
+	if full.allCPU().Seconds() > work*fewer.allCPU().Seconds()+l.cpu.Seconds() {
 		marked = append(marked, "TIME GROWS")
 	}
-	if full.peak > tolerance*memory*fewer.peak+memoryNoise {
+	if float64(full.peak) > memory*float64(fewer.peak)+l.memory {
 		marked = append(marked, "MEMORY GROWS")
 	}
 	return marked
 }
 
-// print prints the table and the aims, and returns the number of marked rows.
-func (r report) print(out io.Writer) (marked int) {
+// print prints the table and the aims, and returns the number of rows that fail the run.
+func (r report) print(out io.Writer) (failed int) {
 	fmt.Fprintf(out, "\n%s: %d keys, %s\n", r.input.name, r.input.keys, r.input.about)
 	fmt.Fprint(out, "Times are in seconds, and peak memory in MiB. \"tenth\" has a tenth of the keys, "+
 		"and \"all\" is the CPU time of the command and the member.\n\n")
@@ -65,9 +72,9 @@ func (r report) print(out io.Writer) (marked int) {
 		if !ran {
 			continue
 		}
-		found := marks(row, r.fewer[row.name], full)
-		if len(found) > 0 {
-			marked++
+		found := marking.marks(row, r.fewer[row.name], full)
+		if len(failing.marks(row, r.fewer[row.name], full)) > 0 {
+			found, failed = append(found, "FAILED"), failed+1
 		}
 		fmt.Fprintf(table, "%s\t%.2f\t%.2f\t%s\t%.2f\t%s\t%s\t%s\t%s\n", row.name, full.time.Seconds(),
 			full.cpu.Seconds(), mebibytes(full.peak), full.memberCPU.Seconds(), mebibytes(full.memberPeak),
@@ -77,7 +84,7 @@ func (r report) print(out io.Writer) (marked int) {
 	if r.input.name == inputs[0].name {
 		r.printAims(out)
 	}
-	return marked
+	return failed
 }
 
 func shortCells(costs map[string]cost, name string) string {
