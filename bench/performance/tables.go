@@ -45,6 +45,8 @@ var tables = map[string]table{
 		row("members-put", "cpu/op", "CPU per put, in µs"),
 		row("members-put", "rate", "puts a second"),
 		row("memory", "RSS after reads", "resident memory, in MiB"),
+		row("semaphore", "cpu/release", "CPU per release, in µs"),
+		row("semaphore", "sent/release", "sent per release, in kB"),
 	}},
 	"faults": {rowHeadings, []line{
 		row("members-failover", "kill -9, p50", "median time until the next write, in ms"),
