@@ -177,7 +177,8 @@ func TestFirstRefusedMergeIsReported(t *testing.T) {
 		if advice := m.advice(); !strings.Contains(advice, "needs that room to remove compacted data") {
 			t.Errorf("the advice is %s\n%s", advice, m.describe())
 		}
-		if err := m.defragment(); err == nil || !strings.Contains(err.Error(), "free another") || db.RefusedMerges() > 2 {
+		err = m.defragment()
+		if err == nil || !strings.Contains(err.Error(), "free another") || db.RefusedMerges() > 2 {
 			t.Errorf("after %d refused merges, the defragmentation says %v", db.RefusedMerges(), err)
 		}
 	})

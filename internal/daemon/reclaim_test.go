@@ -260,7 +260,9 @@ func TestCompactionFreesAFullDisk(t *testing.T) {
 		seeds = append(seeds, manyTables)
 	}
 	for _, seed := range seeds {
-		membertest.RunVirtual(t, fmt.Sprint("seed ", seed), func(t *testing.T) { testCompactionFreesAFullDisk(t, seed) })
+		membertest.RunVirtual(t, fmt.Sprint("seed ", seed), func(t *testing.T) {
+			testCompactionFreesAFullDisk(t, seed)
+		})
 	}
 }
 
@@ -382,8 +384,9 @@ func testNoFlushWithoutRoom(t *testing.T) {
 	m.fill(200_000, func(i int) (key, noise, zeros int) { return i % 500, 200, 0 })
 	before := m.compactWith(tightReserve / 20)
 	time.Sleep(m.member.Node().FlushInterval + 5*time.Second)
-	if deleted := m.member.Node().KV().DeletedRevision(); deleted > 0 || m.disk.Used(storeFiles) != before {
-		t.Errorf("versions are deleted up to %d, and the store has grown by %d bytes", deleted, m.disk.Used(storeFiles)-before)
+	grown := m.disk.Used(storeFiles) - before
+	if deleted := m.member.Node().KV().DeletedRevision(); deleted > 0 || grown != 0 {
+		t.Errorf("versions are deleted up to %d, and the store has grown by %d bytes", deleted, grown)
 	}
 	m.disk.Take(-tightReserve)
 	m.check(m.defragment())

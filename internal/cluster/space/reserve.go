@@ -16,13 +16,15 @@ const (
 )
 
 // Of returns the bytes of s.
-func (s Share) Of(reserve int64) int64 { return int64(float64(reserve) * float64(s) / float64(wholeReserve)) }
+func (s Share) Of(reserve int64) int64 {
+	return int64(float64(reserve) * float64(s) / float64(wholeReserve))
+}
 
 const (
 	// storeShare is the part of the store that merges get as their room.
 	storeShare = 4
-	// MergeReserves limits that room, in reserves. It is the size of the largest merge that Pebble chooses: a table of a
-	// quarter of the reserve, and the ten times as many bytes below it.
+	// MergeReserves limits that room, in reserves. It is the size of the largest merge that Pebble chooses: a table of
+	// a quarter of the reserve, and the ten times as many bytes below it.
 	MergeReserves = 3
 )
 

@@ -157,7 +157,7 @@ func (v *Verdict) judgeDisk(f *Facts) {
 	if d.WasFull || f.LogBlocked {
 		least = DiskTarget(d.Reserve)
 	}
-	// Disk.Merging is an estimate. So it only keeps a disk from becoming full, and a full one needs the whole room (P7).
+	// Disk.Merging is an estimate. So it only keeps a disk from becoming full; a full one needs the whole room (P7).
 	merges := v.MergeRoom
 	if d.WasFull && d.HadMergeRoom {
 		merges = d.MergeRoom
