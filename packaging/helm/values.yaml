@@ -80,8 +80,8 @@ serviceAccountName: ""
 extraEnv: []
 extraVolumes: []
 extraVolumeMounts: []
-# Each replaces the chart's own, which meets the restricted pod security standard as user 65532. Pods keep the
-# fsGroup 65532, which lets them write to their volumes, unless you give another or the cluster is OpenShift.
+# Each replaces the chart's own, which meets the restricted pod security standard as user 65532. A
+# podSecurityContext without the key fsGroup gets 65532, so that pods can write to their volumes, except on OpenShift.
 podSecurityContext: {}
 securityContext: {}
 

@@ -3,7 +3,9 @@ package objstore
 import (
 	"cmp"
 	"context"
+	"io"
 	"os"
+	"strings"
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
@@ -75,4 +77,21 @@ func configuredEndpoint(ctx context.Context, settings aws.Config, service string
 		}
 	}
 	return "", ""
+}
+
+// credentialsFile returns the path of the shared file with keys.
+func credentialsFile() string {
+	return cmp.Or(os.Getenv("AWS_SHARED_CREDENTIALS_FILE"), config.DefaultSharedCredentialsFilename())
+}
+
+// hasByteOrderMark reports whether a file begins with the mark of UTF-8 or UTF-16, as editors on Windows write it.
+func hasByteOrderMark(path string) bool {
+	f, err := os.Open(path)
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+	head, _ := io.ReadAll(io.LimitReader(f, 3)) // the SDK has just read this file
+	text := string(head)
+	return text == "\xef\xbb\xbf" || strings.HasPrefix(text, "\xff\xfe") || strings.HasPrefix(text, "\xfe\xff")
 }

@@ -75,6 +75,11 @@ func fetchCredentials(ctx context.Context, region string) (aws.Credentials, erro
 	if err != nil {
 		return aws.Credentials{}, err
 	}
+	ofMachine := aws.IsCredentialsProvider(settings.Credentials, (*ec2rolecreds.Provider)(nil))
+	if path := credentialsFile(); ofMachine && hasByteOrderMark(path) {
+		// The SDK has skipped a profile in silence, and requests would run under another identity.
+		return aws.Credentials{}, fmt.Errorf("%s has a byte-order mark, but must be UTF-8 without one", path)
+	}
 	keys, err := settings.Credentials.Retrieve(ctx)
 	switch {
 	case err == nil && !keys.HasKeys(): // the S3 library would not sign the request
@@ -82,8 +87,9 @@ func fetchCredentials(ctx context.Context, region string) (aws.Credentials, erro
 	case err == nil:
 	case strings.Contains(err.Error(), "process output:"): // the SDK quotes that output, which may have secrets
 		err = errors.New("the output of credential_process is not credentials in JSON")
-	case aws.IsCredentialsProvider(settings.Credentials, (*ec2rolecreds.Provider)(nil)):
-		err = fmt.Errorf("the AWS_ variables and the profile have none, and neither has the machine: %w", err)
+	case ofMachine:
+		err = fmt.Errorf("the AWS_ variables and the profile have no pair of keys, and the machine has no role "+
+			"(a public bucket needs no-sign-request=true in its URL): %w", err)
 	}
 	return keys, err
 }

@@ -162,7 +162,7 @@ func TestNamedCredentialsFailByName(t *testing.T) {
 		{`not credentials in JSON`, "credential_process=echo hidden", ""},
 		{`missing AccessKeyId`, `credential_process=echo '{"Version":1,"SecretAccessKey":"hidden"}'`, ""},
 		{`role ARN is not set`, "", "AWS_WEB_IDENTITY_TOKEN_FILE=DIR/token"},
-		{`have none, and neither has the machine`, "", "AWS_EC2_METADATA_DISABLED=true"},
+		{`no pair of keys.*no-sign-request`, "", "AWS_EC2_METADATA_DISABLED=true"},
 	} {
 		t.Run(fmt.Sprint(n), func(t *testing.T) {
 			i, s := newIdentities(t, c.config, c.variables)
@@ -175,6 +175,19 @@ func TestNamedCredentialsFailByName(t *testing.T) {
 				t.Error("asked for the role of the machine")
 			}
 		})
+	}
+}
+
+// The SDK overlooks keys behind a byte-order mark. The role of the machine does not replace them.
+func TestByteOrderMark(t *testing.T) {
+	for _, mark := range []string{"\xef\xbb\xbf", "\xff\xfe", "\xfe\xff"} {
+		i, s := newIdentities(t, "", "AWS_PROFILE=")
+		s.keyID = "machine"
+		i.write(t, "credentials", mark+"[default]|aws_access_key_id=own|aws_secret_access_key=s")
+		said := fmt.Sprint(s.open(t, "").Put(t.Context(), "1", nil))
+		if !strings.Contains(said, "/credentials has a byte-order mark") || i.machine.Load() > 0 {
+			t.Errorf("%q: %s, after %d requests for the role of the machine", mark, said, i.machine.Load())
+		}
 	}
 }
 
