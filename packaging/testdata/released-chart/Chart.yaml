@@ -1,6 +1,0 @@
-apiVersion: v2
-name: holdfast
-description: A cluster of Holdfast, a distributed key-value store with the etcd v3 API
-type: application
-version: 0.1.0
-appVersion: 0.1.0
