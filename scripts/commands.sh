@@ -134,10 +134,7 @@ upgrade_from() {
 	for release; do
 		echo "== from $release"
 		tests='TestRollingUpgrade|TestFailoverBesideRelease|TestBackupOfRelease|TestCommandsAgainstRelease'
-		# The move to a secret and --peers, without a failed request.
-		if [ "$(scripts/released.sh --commit "$release")" != "$(scripts/released.sh --commit 0.1.0)" ]; then
-			tests+='|TestMoveToSecret/from_no_TLS'
-		fi
+		tests+='|TestMoveToSecret/from_no_TLS' # the move to a secret and --peers, without a failed request
 		# Its members begin with this build, so only the last release can open their directories.
 		if [ "$(scripts/released.sh --commit "$release")" = "$(scripts/released.sh --commit last)" ]; then
 			tests+='|TestCatchUpBesideRelease'

@@ -14,7 +14,6 @@ command -v kubelet >/dev/null || { echo 'There is no kubelet. Run "scripts/needs
 . scripts/sandbox/outside.sh
 
 if [ "$name" = chart ]; then
-	released 0.2.0
 	released last
 	package_released last
 	cp "$(scripts/program.sh test/s3 github.com/versity/versitygw/cmd/versitygw)" "$work/bin/versitygw"

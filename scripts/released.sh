@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The one list of the releases. A RELEASE is "last", "baseline", a version such as 0.2.0, or a commit.
+# The one list of the releases. A RELEASE is "last", "baseline", a version such as 0.8.0, or a commit.
 #
 #   released.sh                    lists the commits of the releases, the newest first
 #   released.sh RELEASE            builds the binary unless the cache has it, and prints its path

@@ -7,9 +7,6 @@ cd "$(dirname "$0")/.."
 
 . scripts/sandbox/outside.sh
 if [[ $* == *packages* ]]; then
-	# Release 0.2.0 has another /etc/default/holdfast. No earlier build had a version that sorts higher than this one.
-	released 0.2.0
-	package_released 0.2.0 0.3.0+ffffffffffff
 	released last
 	package_released last
 fi

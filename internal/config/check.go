@@ -20,9 +20,6 @@ func (c *Config) complete() (warnings []Warning) {
 	if c.DataDir == "" {
 		c.DataDir = c.defaultDataDir(c.Name)
 	}
-	if !c.given("data-dir") && c.legacy.dataDir == "" && c.legacy.name != "" {
-		c.legacy.dataDir = c.defaultDataDir(c.legacy.name)
-	}
 	if !c.given("advertise-client-urls") && c.Program != etcdProgram {
 		c.AdvertiseClientURLs = nil
 	}

@@ -326,7 +326,6 @@ type Config struct {
 	Version bool
 
 	sources      map[string]Source
-	legacy       legacyValues
 	lost         []lostProtection // see CheckFounding
 	overridden   string           // see CheckFounding
 	peersDerived bool             // whether Derive has set the peer URLs

@@ -24,7 +24,7 @@ func checkAccepted(t *testing.T, c Config) {
 	if err != nil {
 		t.Fatalf("accepted once, refused when written as flags %q: %v", asFlags(c), err)
 	}
-	again.sources, again.ConfigFile, again.legacy = c.sources, c.ConfigFile, c.legacy
+	again.sources, again.ConfigFile = c.sources, c.ConfigFile
 	if !reflect.DeepEqual(c, again) {
 		t.Fatalf("changed by being written as flags:\n%+v\n%+v", c, again)
 	}

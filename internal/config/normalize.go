@@ -1,7 +1,6 @@
 package config
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -23,7 +22,6 @@ func normalize(values map[string]rawValue) (warnings []Warning) {
 		if text == g.text {
 			continue
 		}
-		g.legacy = cmp.Or(g.legacy, g.text)
 		g.text = text
 		values[name] = g
 		warnings = append(warnings, Warning(fmt.Sprintf("%s ends in a line break, which is left out. If the value comes from a file that "+

@@ -67,8 +67,6 @@ type rawValue struct {
 	source Source
 	// from describes the environment variable or file. It is empty for a flag.
 	from string
-	// legacy is what earlier releases read here, if it differs from text.
-	legacy string
 }
 
 // place says where the value of the setting name was found, for a warning.
@@ -140,7 +138,6 @@ func Parse(program string, args, environ []string, readFile func(path string) ([
 	if err := c.checkRows(values); err != nil {
 		return Config{}, warnings, err
 	}
-	warnings = append(warnings, c.readLegacyValues(values)...)
 	warnings = append(warnings, c.complete()...)
 	if err := c.checkCombinations(); err != nil {
 		return Config{}, warnings, err
@@ -278,8 +275,7 @@ func scanEnvironment(environ []string, flags map[string]rawValue) (map[string]ra
 				warnings = append(warnings, Warning(name+" is set and ignored: --version is a flag only."))
 			case winner != "":
 				warnings = append(warnings, Warning(fmt.Sprintf("%s is set and ignored: %s takes precedence.", name, winner)))
-			case withoutLineEnd(value) == "": // absent, but earlier releases used the line end as the value
-				env[s.Name] = rawValue{legacy: value, from: name}
+			case withoutLineEnd(value) == "": // an empty variable counts as absent
 			default:
 				winner = name
 				source := FromHoldfastEnvironment

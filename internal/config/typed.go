@@ -10,8 +10,7 @@ import (
 )
 
 // readPlain returns the value of an unquoted text in YAML 1.1, which is how etcd reads its file: 010 is the number 8,
-// 1.10 is 1.1, and no is false. Numbers and bools are read in this way. Texts are used as typed, and the other reading
-// is kept as rawValue.legacy, because earlier releases may have stored data under it.
+// 1.10 is 1.1, and no is false. Numbers and bools are read in this way. Texts are used as typed.
 func readPlain(text string) any {
 	node := yaml.Node{Kind: yaml.ScalarNode, Value: text}
 	var read any
@@ -52,11 +51,7 @@ func (v value) asFlag(s Setting) (g rawValue, complaint string) {
 	case v.shape != scalar:
 		return rawValue{}, "must be a single value"
 	case isList || s.Kind == Text || s.Kind == Word || s.Kind == Retention && strings.Trim(v.text, "0123456789") == "":
-		g = rawValue{text: v.text}
-		if earlier, _ := v.asNumber(s); earlier != v.text {
-			g.legacy = earlier
-		}
-		return g, ""
+		return rawValue{text: v.text}, ""
 	}
 	text, complaint := v.asNumber(s)
 	return rawValue{text: text}, complaint

@@ -4,12 +4,13 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"unicode/utf16"
 )
 
-// spellings are YAML texts with their current values, and with those that earlier releases read if
+// spellings are YAML texts with their current values, and with those that release 0.1.0 read if
 // they differ.
 var spellings = []struct{ typed, want, earlier string }{
 	{"010", "010", "8"}, {"1.10", "1.10", "1.1"}, {"0x10", "0x10", "16"}, {"1_000", "1_000", "1000"}, {"1e3", "1e3", "1000"}, {"+5", "+5", "5"},
@@ -18,12 +19,11 @@ var spellings = []struct{ typed, want, earlier string }{
 	{"no", "no", "false"}, {"Yes", "Yes", "true"}, {"on", "on", "true"}, {"OFF", "OFF", "false"}, {"true", "true", ""}, {"True", "True", "true"},
 	{"42", "42", ""}, {"2024-01-02", "2024-01-02", ""}, {"12:30:45", "12:30:45", ""}, {".inf", ".inf", ""}, {".nan", ".nan", ""}, {"y", "y", "true"},
 	{"'010'", "010", ""}, {`"no"`, "no", ""}, {`"\u0061"`, "a", ""}, {"'it''s'", "it's", ""}, {"!!str 010", "010", ""}, {"!!binary YQ==", "a", ""},
-	{"alpha # a comment", "alpha", ""}, {"two\n  lines", "two lines", ""}, {"|-\n  010", "010", ""}, {"|\n  010", "010", "010\n"}, {">\n  a\n  b", "a b", "a b\n"},
+	{"alpha # a comment", "alpha", ""}, {"two\n  lines", "two lines", ""}, {"|-\n  010", "010", ""}, {"|\n  010", "010", ""}, {">\n  a\n  b", "a b", ""},
 	{"\t010\t", "010", "8"}, {"~", "", ""}, {"null", "", ""}, {"", "", ""}, {"''", "", ""}, {"'null'", "null", ""}, {"'~'", "~", ""},
 }
 
-// A text is used as typed in every place. The value that earlier releases read is known for
-// settings that decide where data is.
+// A text is used as typed in every place. The directory that release 0.1.0 read is known.
 func TestTextStaysAsTyped(t *testing.T) {
 	for _, s := range spellings {
 		want := func(otherwise string) string {
@@ -38,18 +38,18 @@ func TestTextStaysAsTyped(t *testing.T) {
 		if c.DataDir != want("default.holdfast") || c.InitialClusterToken != want("etcd-cluster") || c.TracingInstanceID != s.want || c.DiscoveryPassword != s.want {
 			t.Errorf("%q: data-dir %q, token %q, id %q, password %q", s.typed, c.DataDir, c.InitialClusterToken, c.TracingInstanceID, c.DiscoveryPassword)
 		}
-		if c.EarlierDataDir() != s.earlier || c.EarlierToken() != s.earlier {
-			t.Errorf("%q: earlier releases are said to have read %q and %q, not %q", s.typed, c.EarlierDataDir(), c.EarlierToken(), s.earlier)
+		if dirs := c.MisreadDataDirs(); s.earlier != "" && !slices.Contains(dirs, s.earlier) || slices.Contains(dirs, c.DataDir) {
+			t.Errorf("%q: release 0.1.0 is said to have read %q, not %q", s.typed, dirs, s.earlier)
 		}
 	}
 	c, _ := mustParse(t, "holdfast", []string{"--config-file=c.yml"}, nil, file("name: 010\nhost-whitelist: [010, no, 1.10, &x 1_0, *x, 'a']\ncors: 010\n"+
 		"client-transport-security: {allowed-hostname: [007]}\n"))
-	if c.Name != "010" || c.DataDir != "010.holdfast" || c.EarlierDataDir() != "8.holdfast" || c.Value("initial-cluster") != "010=http://localhost:2380" ||
+	if c.Name != "010" || c.DataDir != "010.holdfast" || c.MisreadDataDirs()[0] != "8.holdfast" || c.Value("initial-cluster") != "010=http://localhost:2380" ||
 		c.Value("host-whitelist") != "010,no,1.10,1_0,a" || c.Value("cors") != "010" || c.Value("client-cert-allowed-hostname") != "007" {
 		t.Errorf("%+v", c)
 	}
-	if c, _ = mustParse(t, "etcd", []string{"--config-file=c.yml"}, nil, file("name: no")); c.DataDir != "no.etcd" || c.EarlierDataDir() != "false.etcd" {
-		t.Errorf("under the name etcd: %q, earlier %q", c.DataDir, c.EarlierDataDir())
+	if c, _ = mustParse(t, "etcd", []string{"--config-file=c.yml"}, nil, file("name: no")); c.DataDir != "no.etcd" || c.MisreadDataDirs()[0] != "false.etcd" {
+		t.Errorf("under the name etcd: %q, earlier %q", c.DataDir, c.MisreadDataDirs())
 	}
 }
 
@@ -66,18 +66,6 @@ func TestNumbersAreRead(t *testing.T) {
 		"auto-compaction-mode: revision\nauto-compaction-retention: 1_000\n"))
 	if c.MaxTxnOps != 1000 || c.SnapshotCount != 8 || c.PreVote || c.ViewMaxAge.Seconds() != 1 || c.AutoCompactionRetention != "1000" {
 		t.Errorf("%+v", c)
-	}
-}
-
-// A list of members that contains the earlier reading of the name still works.
-func TestListForEarlierName(t *testing.T) {
-	c, warnings := mustParse(t, "holdfast", []string{"--config-file=c.yml"}, nil, file("name: 010\ninitial-cluster: 8=http://localhost:2380,b=http://b:1\n"))
-	if err := c.CheckBootstrap(); err != nil || c.Name != "8" || c.DataDir != "8.holdfast" || c.EarlierDataDir() != "" || !strings.Contains(fmt.Sprint(warnings), "keeps that name") {
-		t.Errorf("%v: name %q in %q, earlier %q, warnings %q", err, c.Name, c.DataDir, c.EarlierDataDir(), warnings)
-	}
-	c, _ = mustParse(t, "holdfast", []string{"--config-file=c.yml"}, nil, file("name: 010\ninitial-cluster: 010=http://localhost:2380,8=http://b:1\n"))
-	if err := c.CheckBootstrap(); err != nil || c.Name != "010" {
-		t.Errorf("%v: name %q", err, c.Name)
 	}
 }
 
@@ -140,7 +128,7 @@ func TestLineEndsAreMended(t *testing.T) {
 		[]string{"ETCD_NAME=a\r", "HOLDFAST_INITIAL_CLUSTER_TOKEN=t\r", "ETCD_INITIAL_CLUSTER=a=http://localhost:2380\r", "ETCD_LOG_LEVEL=warn\r",
 			"ETCD_HEARTBEAT_INTERVAL=50\r", "ETCD_CORS=\r", "HOLDFAST_LOG_FORMAT=\r", "ETCD_LOG_FORMAT=json\r", "ETCD_EXPERIMENTAL_CORRUPT_CHECK_TIME=\r",
 			"ETCD_CONFIG_FILE=\r"}, nil)
-	if c.DataDir != "/data/a" || c.EarlierDataDir() != "/data/a\r" || c.Name != "a" || c.InitialClusterToken != "t" || c.EarlierToken() != "t\r" || c.PreVote ||
+	if c.DataDir != "/data/a" || c.Name != "a" || c.InitialClusterToken != "t" || c.PreVote ||
 		c.Value("heartbeat-interval") != "50" || c.Value("cors") != "" || c.LogFormat != "json" {
 		t.Errorf("%+v", c)
 	}
@@ -148,8 +136,8 @@ func TestLineEndsAreMended(t *testing.T) {
 		t.Errorf("%d warnings: %q", len(warnings), warnings)
 	}
 	c, _ = mustParse(t, "holdfast", nil, []string{"HOLDFAST_DATA_DIR=\r"}, nil)
-	if c.DataDir != "default.holdfast" || c.EarlierDataDir() != "\r" {
-		t.Errorf("an empty line of the file makes the directory %q, before %q", c.DataDir, c.EarlierDataDir())
+	if c.DataDir != "default.holdfast" {
+		t.Errorf("an empty line of the file makes the directory %q", c.DataDir)
 	}
 	c, warnings = mustParse(t, "holdfast", []string{"--config-file=c.yml\r"}, nil, file("name: \"b\\r\""))
 	if c.Name != "b" || c.ConfigFile != "c.yml" || len(warnings) != 2 {

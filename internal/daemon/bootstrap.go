@@ -62,7 +62,8 @@ func (m *Member) bootstrap(ctx context.Context, dir *datadir.Dir) (b wiring.Boot
 	case c.DiscoverySRV != "":
 		b.Members, err = discovery.FromDNS(ctx, m.env.Resolver, discovery.DNS{Domain: c.DiscoverySRV, Suffix: c.DiscoverySRVName, Self: self})
 	case len(c.DiscoveryEndpoints) > 0:
-		b.Token, b.Members, err = m.discover(ctx, self)
+		b.Token = c.DiscoveryToken
+		b.Members, err = m.register(ctx, b.Token, self)
 	default:
 		b.Members = c.InitialCluster
 	}
@@ -90,8 +91,10 @@ func (m *Member) bootstrap(ctx context.Context, dir *datadir.Dir) (b wiring.Boot
 	}
 	// With --follow this lasts while the member waits for the copier, which may not have seen it yet.
 	defer m.announceEmpty(s, b.Members)()
-	var v survey.Verdict
-	b.Token, v, err = m.awaitFounders(ctx, s, d, b.Token, b.Members)
+	if s.Cluster, s.Member, err = identityOf(b.Token, b.Members, c.Name); err != nil {
+		return b, err
+	}
+	v, err := m.awaitFounders(ctx, s, d)
 	if b.Term, m.lingers = v.Term, v.Linger; err != nil || len(c.Follow) == 0 {
 		return b, err
 	}
@@ -218,9 +221,7 @@ func (m *Member) logIgnoredBootstrapFlags() {
 	c, id := &m.config, m.core.Dir().Identity()
 	if c.Source("initial-cluster") != config.FromDefault && c.InitialClusterState == "new" {
 		cluster, _, err := identityOf(c.InitialClusterToken, c.InitialCluster, c.Name)
-		// An earlier release may have read another token from the same settings.
-		before, _, _ := identityOf(cmp.Or(c.EarlierToken(), c.InitialClusterToken), c.InitialCluster, c.Name)
-		if err == nil && cluster != survey.ID(id.Cluster) && before != survey.ID(id.Cluster) {
+		if err == nil && cluster != survey.ID(id.Cluster) {
 			m.logger.Info("the data directory holds a member already; --initial-cluster, --initial-cluster-token and --initial-cluster-state are ignored",
 				zap.Stringer("cluster", id.Cluster), zap.Stringer("member", id.Member), zap.Stringer("cluster-of-the-settings", cluster))
 		}

@@ -34,6 +34,13 @@ const (
 // its survey.
 func (m *Member) checkFounding(s *survey.Settings) error {
 	c := &m.config
+	for _, other := range c.MisreadDataDirs() {
+		if found, _ := datadir.HasData(m.fs, other); found {
+			return fmt.Errorf("no new cluster is created in %s, because release 0.1.0 read these settings as %q, which "+
+				"has data: rename that directory, or give it as --data-dir; for an empty store, give --data-dir=%[1]s/",
+				c.DataDir, other)
+		}
+	}
 	if err := c.CheckFounding(); err != nil || len(s.Peers) > 0 || !c.HasDefaultDataDir() {
 		return err
 	}
@@ -67,11 +74,8 @@ func (m *Member) announceEmpty(s *survey.Starter, list []config.InitialMember) (
 	return end
 }
 
-// awaitFounders asks the other first members until their answers allow this one to found the cluster, or forbid it. It
-// returns the token of the cluster.
-func (m *Member) awaitFounders(
-	ctx context.Context, s *survey.Starter, d survey.Directory, token string, list []config.InitialMember,
-) (chosen string, v survey.Verdict, err error) {
+// awaitFounders asks the other first members until their answers allow this one to found the cluster, or forbid it.
+func (m *Member) awaitFounders(ctx context.Context, s *survey.Starter, d survey.Directory) (v survey.Verdict, err error) {
 	waits := func() {}
 	if m.founding.Waits != nil {
 		waits = sync.OnceFunc(m.founding.Waits)
@@ -79,14 +83,10 @@ func (m *Member) awaitFounders(
 	for begun := time.Now(); ; throttle.Sleep(ctx, foundersInterval) {
 		answers := survey.Ask(ctx, s.Network, d, s.Settings)
 		if ctx.Err() != nil { // a survey that was cut short has seen nothing
-			return "", v, fmt.Errorf("start: %w", context.Cause(ctx))
-		}
-		chosen = m.chooseClusterToken(answers, token, list)
-		if s.Cluster, s.Member, err = identityOf(chosen, list, m.config.Name); err != nil {
-			return "", v, err
+			return v, fmt.Errorf("start: %w", context.Cause(ctx))
 		}
 		if v, err = s.Judge(d, answers); err != nil || v.Action != survey.Wait {
-			return chosen, v, err
+			return v, err
 		}
 		s.Waiting(v.Reason())
 		if time.Since(begun) >= foundersPatience {

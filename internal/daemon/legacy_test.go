@@ -7,13 +7,12 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
-	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
-	"go.uber.org/zap/zaptest/observer"
 
 	"holdfast/internal/config"
 	"holdfast/internal/daemon"
@@ -73,41 +72,40 @@ func fromFile(t *testing.T, content string, flags ...string) daemon.Config {
 	return c
 }
 
-// TestEarlierDirectoryIsUsed checks that a member finds the data that an earlier release has
-// created with the same settings, and creates no other directory.
-func TestEarlierDirectoryIsUsed(t *testing.T) {
-	for title, x := range map[string]struct {
-		directory string
-		config    func(path string) daemon.Config
-	}{
-		"name: 010": {"8.holdfast", func(path string) daemon.Config {
-			return fromFile(t, "name: 010\ninitial-cluster-token: 010")
-		}},
-		"data-dir: 1.10": {"1.1", func(string) daemon.Config { return fromFile(t, "data-dir: 1.10") }},
-		"a carriage return": {"data\r", func(string) daemon.Config {
-			return fromFile(t, "", "--data-dir=data\r", "--listen-client-urls=http://127.0.0.1:0", "--listen-peer-urls=http://127.0.0.1:0")
-		}},
+// A member does not start empty beside the data that release 0.1.0 has stored under the same settings. It opens that
+// data with --data-dir.
+func TestMisreadDirectoryIsNotBypassed(t *testing.T) {
+	for _, x := range []struct{ directory, settings, mended string }{
+		{"8.holdfast", "name: 010\ninitial-cluster-token: 010", "name: 010\ninitial-cluster-token: 010\ndata-dir: 8.holdfast"},
+		{"1.1", "data-dir: 1.10", "data-dir: 1.1"},
+		{"data\r", `data-dir: "data\r"`, "data-dir: renamed"},
 	} {
-		t.Run(title, func(t *testing.T) {
-			path := t.TempDir()
-			unpackEarlier(t, filepath.Join(path, x.directory))
-			t.Chdir(path)
-			c := x.config(path)
-			core, logs := observer.New(zap.WarnLevel)
-			m := start(t, c, daemon.Options{Logger: zap.New(core)})
+		t.Run(x.settings, func(t *testing.T) {
+			parent := t.TempDir()
+			unpackEarlier(t, filepath.Join(parent, x.directory))
+			t.Chdir(parent)
+			for range 2 { // the first refusal leaves nothing that lets the second start pass
+				m, err := daemon.Start(within(t), fromFile(t, x.settings), daemon.Options{Logger: zap.NewNop()})
+				if err == nil {
+					_ = m.Close()
+					t.Fatal("the member has started empty")
+				}
+				if !strings.Contains(err.Error(), strconv.Quote(x.directory)) {
+					t.Fatal(err)
+				}
+			}
+			if strings.HasSuffix(x.mended, "renamed") {
+				if err := os.Rename(x.directory, "renamed"); err != nil {
+					t.Fatal(err)
+				}
+			}
+			m := start(t, fromFile(t, x.mended), daemon.Options{Logger: zap.NewNop()})
 			got, err := testClient(t, m.ClientEndpoints()[0]).Get(within(t), "made-by")
 			if err != nil || len(got.Kvs) != 1 || string(got.Kvs[0].Value) != "earlier" {
 				t.Errorf("%v: %v", err, got)
 			}
 			if err := m.Close(); err != nil {
 				t.Error(err)
-			}
-			if n := logs.FilterMessageSnippet("an earlier release created").Len(); n != 1 {
-				t.Errorf("%d warnings: %v", n, logs.All())
-			}
-			entries, err := os.ReadDir(".")
-			if err != nil || len(entries) != 1 || entries[0].Name() != x.directory {
-				t.Errorf("%v: there are %v", err, entries)
 			}
 		})
 	}
@@ -141,45 +139,5 @@ func testNewDirectoryIsAsTyped(t *testing.T) {
 	identity(fromFile(t, "name: 8\ninitial-cluster-token: other"))
 	if again := identity(fromFile(t, "name: 010\ninitial-cluster-token: 010")); again != typed {
 		t.Errorf("beside the data of a member 8 it is another: %q, not %q", again, typed)
-	}
-}
-
-// TestEarlierTokenIsTaken checks that a member uses the token as interpreted by an earlier release
-// if such a release has started the others.
-func TestEarlierTokenIsTaken(t *testing.T) { membertest.Virtual(t, testEarlierTokenIsTaken) }
-
-func testEarlierTokenIsTaken(t *testing.T) {
-	c := membertest.NewCluster(t, 3)
-	c.Token = "8"
-	for _, m := range c.Members {
-		c.Configure(m, membertest.InitialCluster(c.Members...))
-	}
-	last := c.Members[2]
-	c.Start(c.Members[:2]...)
-	file := "name: m3\ndata-dir: data\ninitial-cluster-token: 010\n" + strings.Replace(strings.TrimPrefix(membertest.InitialCluster(c.Members...), "--"), "=", ": ", 1) +
-		"\nlisten-client-urls: http://" + last.ClientAddress + "\nlisten-peer-urls: http://" + last.PeerAddress + "\ninitial-advertise-peer-urls: http://" + last.PeerAddress +
-		"\nheartbeat-interval: 50\nelection-timeout: 500\nblock-cache-bytes: 4MiB\n"
-	var err error
-	last.Config, _, err = config.Parse("holdfast", []string{"--config-file=f.yml"}, nil, func(string) ([]byte, error) { return []byte(file), nil })
-	if err != nil {
-		t.Fatal(err)
-	}
-	c.Start(last)
-	c.Put(c.Client(last), "by", "the last")
-}
-
-// TestEarlierDiscoveryTokenIsTaken checks the same for a discovery token if nothing is prepared for
-// the configured one.
-func TestEarlierDiscoveryTokenIsTaken(t *testing.T) {
-	t.Parallel()
-	registry := start(t, settings(), inMemory(vfs.NewMem())).ClientEndpoints()[0]
-	other := testClient(t, registry)
-	if _, err := other.Put(within(t), "/_etcd/registry/8/_config/size", "1"); err != nil {
-		t.Fatal(err)
-	}
-	m := start(t, fromFile(t, "discovery-token: 010\ndiscovery-endpoints: "+registry), inMemory(vfs.NewMem()))
-	got, err := other.Get(within(t), "/_etcd/registry/8/members/", clientv3.WithPrefix())
-	if err != nil || len(got.Kvs) != 1 {
-		t.Errorf("%v: %v has registered %v", err, m.Describe(), got)
 	}
 }

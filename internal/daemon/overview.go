@@ -177,19 +177,13 @@ func (m *Member) shownCertificates() (list []*holdfastpb.MemberCertificate) {
 	return list
 }
 
-// errOtherVersion is the error for a member whose version has no reports.
-var errOtherVersion = errors.New("it runs another version of Holdfast, which this member cannot query")
-
-// callPeer calls a method of another member. An error from its handler is taken
-// to mean that it runs a release without that method, unless it says that the
-// member is still starting.
+// callPeer calls a method of another member. The error wraps node.ErrStarting if that member is still starting.
 func (m *Member) callPeer(ctx context.Context, to ident.MemberID, method string, request []byte) ([]byte, error) {
 	b, err := m.transport.Call(ctx, to, method, request)
 	if _, ok := errors.AsType[*transport.RemoteError](err); ok {
 		if _, awaited, starts := strings.Cut(err.Error(), node.ErrStarting.Error()); starts {
 			return nil, fmt.Errorf("%w%s", node.ErrStarting, awaited)
 		}
-		return nil, errOtherVersion
 	}
 	if errors.Is(err, transport.ErrUnreachable) {
 		return nil, transport.ErrUnreachable // the reader already knows which member is meant
@@ -211,10 +205,11 @@ func (m *Member) reportOf(ctx context.Context, of member.Member) *holdfastpb.Mem
 	if !heard.IsZero() {
 		r.SilentNanoseconds = int64(time.Since(heard))
 	}
-	r.Error, r.Older = err.Error(), errors.Is(err, errOtherVersion)
-	r.Connected = r.Older || errors.Is(err, node.ErrStarting) || errors.Is(err, transport.ErrBusy)
+	_, answered := errors.AsType[*transport.RemoteError](err)
+	r.Error = err.Error()
+	r.Connected = answered || errors.Is(err, node.ErrStarting) || errors.Is(err, transport.ErrBusy)
 	if errors.Is(err, context.DeadlineExceeded) {
-		// Older releases wait for a leader before they report, but answer probes meanwhile.
+		// A member that is too busy to report still answers probes.
 		r.Error, r.Connected = fmt.Sprintf("it has sent no report within %v", reportTimeout), heard.After(begun.Add(reportTimeout/3))
 	}
 	return r

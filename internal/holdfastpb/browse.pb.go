@@ -2013,7 +2013,7 @@ type EventsRequest struct {
 	Until     int64                  `protobuf:"varint,2,opt,name=until,proto3" json:"until,omitempty"`         // 0 means no limit
 	Limit     int64                  `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`         // the newest so many: 1000 if it is 0, and at most 10000
 	Incidents bool                   `protobuf:"varint,4,opt,name=incidents,proto3" json:"incidents,omitempty"` // only incidents
-	// Leaves out the events that are marked as merged, before the limit applies. Releases up to 0.6.0 ignore it.
+	// Leaves out the events that are marked as merged, before the limit applies.
 	WithoutMerged bool `protobuf:"varint,5,opt,name=without_merged,json=withoutMerged,proto3" json:"without_merged,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

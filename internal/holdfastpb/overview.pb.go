@@ -156,7 +156,7 @@ type OverviewResponse struct {
 	Incidents     *EventsResponse `protobuf:"bytes,40,opt,name=incidents,proto3" json:"incidents,omitempty"`
 	LiveGrowth    *KeyGrowth      `protobuf:"bytes,30,opt,name=live_growth,json=liveGrowth,proto3" json:"live_growth,omitempty"`       // with only_growth: by the latest versions, which the quota counts
 	StoredGrowth  *KeyGrowth      `protobuf:"bytes,31,opt,name=stored_growth,json=storedGrowth,proto3" json:"stored_growth,omitempty"` // with only_growth: by all versions, which fill the disk
-	Users         *Users          `protobuf:"bytes,50,opt,name=users,proto3" json:"users,omitempty"`                                   // with only_users; releases up to 0.7.0 leave it out
+	Users         *Users          `protobuf:"bytes,50,opt,name=users,proto3" json:"users,omitempty"`                                   // with only_users
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -503,7 +503,7 @@ type MemberReport struct {
 	Metrics       string         `protobuf:"bytes,6,opt,name=metrics,proto3" json:"metrics,omitempty"` // as /metrics shows them
 	Unready       []string       `protobuf:"bytes,7,rep,name=unready,proto3" json:"unready,omitempty"` // the checks of /readyz that fail, with their reasons
 	Release       string         `protobuf:"bytes,8,opt,name=release,proto3" json:"release,omitempty"` // of Holdfast
-	Details       *MemberDetails `protobuf:"bytes,9,opt,name=details,proto3" json:"details,omitempty"` // missing for an older release
+	Details       *MemberDetails `protobuf:"bytes,9,opt,name=details,proto3" json:"details,omitempty"` // missing without a report
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -621,21 +621,19 @@ type MemberDetails struct {
 	RemovedFolders        []string               `protobuf:"bytes,22,rep,name=removed_folders,json=removedFolders,proto3" json:"removed_folders,omitempty"` // in its data directory, with the files of removed members
 	MarkedPeers           []string               `protobuf:"bytes,23,rep,name=marked_peers,json=markedPeers,proto3" json:"marked_peers,omitempty"`          // those of peers that are marked as observers
 	Recoveries            uint32                 `protobuf:"varint,24,opt,name=recoveries,proto3" json:"recoveries,omitempty"`                              // how often "holdfast recover" has replaced the history that it has
-	History               *MemberHistory         `protobuf:"bytes,25,opt,name=history,proto3" json:"history,omitempty"`                                     // releases up to 0.6.0 leave it out
+	History               *MemberHistory         `protobuf:"bytes,25,opt,name=history,proto3" json:"history,omitempty"`
 	// The voters of the configuration that it has applied. The outgoing ones are the other half of a joint configuration.
-	// Releases up to 0.6.0 tell neither.
 	Voters         []uint64         `protobuf:"varint,6,rep,packed,name=voters,proto3" json:"voters,omitempty"`
 	OutgoingVoters []uint64         `protobuf:"varint,7,rep,packed,name=outgoing_voters,json=outgoingVoters,proto3" json:"outgoing_voters,omitempty"`
 	BackupTimes    []int64          `protobuf:"varint,40,rep,packed,name=backup_times,json=backupTimes,proto3" json:"backup_times,omitempty"`  // of the last backups that were confirmed to it, in seconds since 1970
 	Tenants        int64            `protobuf:"varint,50,opt,name=tenants,proto3" json:"tenants,omitempty"`                                    // how many the cluster has
 	TenantWarnings []*TenantWarning `protobuf:"bytes,51,rep,name=tenant_warnings,json=tenantWarnings,proto3" json:"tenant_warnings,omitempty"` // by tenant; those about watches differ between members
 	// Why parts of the member fail, by the id of the doctor's finding. Only the role root gets them, and not from
-	// GetWithoutQuorum. Releases up to 0.6.0 tell none.
-	Reasons      map[string]string `protobuf:"bytes,60,rep,name=reasons,proto3" json:"reasons,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	ServesManual bool              `protobuf:"varint,61,opt,name=serves_manual,json=servesManual,proto3" json:"serves_manual,omitempty"` // a browser without a certificate gets the manual at the member's client URLs
-	// Releases up to 0.7.0 tell neither of these.
-	Logins               *MemberLogins `protobuf:"bytes,70,opt,name=logins,proto3" json:"logins,omitempty"`
-	RetentionNanoseconds int64         `protobuf:"varint,71,opt,name=retention_nanoseconds,json=retentionNanoseconds,proto3" json:"retention_nanoseconds,omitempty"` // of the history, if it compacts by time alone; otherwise 0
+	// GetWithoutQuorum.
+	Reasons              map[string]string `protobuf:"bytes,60,rep,name=reasons,proto3" json:"reasons,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	ServesManual         bool              `protobuf:"varint,61,opt,name=serves_manual,json=servesManual,proto3" json:"serves_manual,omitempty"` // a browser without a certificate gets the manual at the member's client URLs
+	Logins               *MemberLogins     `protobuf:"bytes,70,opt,name=logins,proto3" json:"logins,omitempty"`
+	RetentionNanoseconds int64             `protobuf:"varint,71,opt,name=retention_nanoseconds,json=retentionNanoseconds,proto3" json:"retention_nanoseconds,omitempty"` // of the history, if it compacts by time alone; otherwise 0
 	// Its settings that a new member needs too, as flags. Only the role root gets them. Releases up to 0.8.0 tell none.
 	SharedFlags   []string `protobuf:"bytes,95,rep,name=shared_flags,json=sharedFlags,proto3" json:"shared_flags,omitempty"`
 	Archives      *bool    `protobuf:"varint,96,opt,name=archives,proto3,oneof" json:"archives,omitempty"` // it runs with --archive; releases up to 0.8.0 leave it out

@@ -30,6 +30,5 @@ done
 if [ -e "$work/bin/etcd" ]; then wrap k8s/etcd:3.6.0 "$work/bin/etcd"; fi
 if [ -e "$work/bin/kubelettest" ]; then
 	wrap kms:1 "$work/bin/kubelettest"
-	wrap holdfast:released "$work/released/0.2.0/binary"
 	build holdfast:last "$work/released/last/dist/image"
 fi

@@ -28,11 +28,11 @@ released() {
 }
 
 # package_released makes the packages and the image's files of such a release in its folder "dist", with that release's
-# own script. $2 may give them another version.
+# own script.
 package_released() {
 	local tree=$work/released/$1
 	mkdir "$tree/dist"
-	VERSION=${2:-} "$tree/scripts/release.sh" packages "$tree/dist" "$tree/binary"
+	VERSION='' "$tree/scripts/release.sh" packages "$tree/dist" "$tree/binary"
 }
 
 # scenario runs a command in a new sandbox. A failure is noted in $failed, so that the other scenarios still run.

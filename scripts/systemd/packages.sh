@@ -29,10 +29,7 @@ upgrade_from() {
 		cmp /usr/bin/holdfast earlier; systemctl restart holdfast; $client get greeting | grep hello; $install"
 }
 
-upgrade_from last 4
-halt 4 KILL
-
-upgrade_from 0.2.0 1
+upgrade_from last 1
 must "the removal stops it" on 1 "apt-get remove -y holdfast; grep $setting /etc/default/holdfast; ! pidof holdfast"
 must "a new installation starts nothing" on 1 "apt-get purge -y holdfast; $install; ! pidof holdfast && ! systemctl is-enabled holdfast"
 must "purging has kept only the data" on 1 'systemctl start holdfast; holdfast get greeting | grep hello'
@@ -48,7 +45,7 @@ halt 2 KILL
 
 boot 3
 unit=/etc/systemd/system/holdfast.service
-must "a member runs with the unit of the first release" on 3 "dpkg-deb --extract /mnt/0.2.0.deb files; install files/usr/bin/holdfast /usr/bin
+must "a member runs with a unit that was installed by hand" on 3 "dpkg-deb --extract /mnt/last.deb files; install files/usr/bin/holdfast /usr/bin
 	cp /mnt/released.service $unit; mkdir /etc/holdfast; echo $setting >/etc/holdfast/holdfast.env
 	systemctl daemon-reload; systemctl start holdfast; $client put greeting hello"
 must "the installation says how to change over" on 3 "$install >printed; grep 'rm $unit' printed | tr -d '\r' >advice; test -s advice"

@@ -401,7 +401,7 @@ func TestBackupsOfTwoClustersIntegration(t *testing.T) {
 	}
 	cluster := holdfastpb.NewClusterClient(client(t, b.server.Endpoint()).ActiveConnection())
 	for range 1024 {
-		beginBackup(t, cluster, true)
+		beginBackup(t, cluster)
 	}
 	b.save("Removed "+filepath.Base(b.file("000003-full.backup"))+".\n", "--keep=1")
 	b.run(0, "several histories", "backup", "list", b.dir)
@@ -418,8 +418,8 @@ func TestBackupsOfTwoClustersIntegration(t *testing.T) {
 }
 
 // beginBackup receives a backup, and stores nothing.
-func beginBackup(t *testing.T, cluster holdfastpb.ClusterClient, confirms bool) {
-	stream, err := cluster.Backup(within(t), &holdfastpb.BackupRequest{Confirms: confirms})
+func beginBackup(t *testing.T, cluster holdfastpb.ClusterClient) {
+	stream, err := cluster.Backup(within(t), &holdfastpb.BackupRequest{})
 	for err == nil {
 		_, err = stream.Recv()
 	}
@@ -428,7 +428,7 @@ func beginBackup(t *testing.T, cluster holdfastpb.ClusterClient, confirms bool) 
 	}
 }
 
-// Only a stored backup is the last one, unless its client is too old to say so. A plain one of an encrypted cluster needs a flag.
+// Only a stored backup is the last one. A plain one of an encrypted cluster needs a flag.
 func TestLastBackupIntegration(t *testing.T) {
 	t.Parallel()
 	key := "--encryption-key=" + crypttest.KeyFile(t, crypt.NewMasterKey())
@@ -455,8 +455,6 @@ func TestLastBackupIntegration(t *testing.T) {
 	last("ago.*revision 2")
 	fail()
 	last("ago.*revision 2")
-	beginBackup(t, holdfastpb.NewClusterClient(c.ActiveConnection()), false)
-	last("ago.*revision 4")
 	for _, flag := range []string{"--allow-unencrypted", key} {
 		if r := servertest.Run(t, "", "backup", b.dir, endpoint, flag); r.Code != 0 || r.Stderr != "" {
 			t.Errorf("%s: %+v", flag, r)

@@ -137,7 +137,7 @@ func TestUndeleteValuesIntegration(t *testing.T) {
 		then = do(clientv3.OpPut(key, value))
 	}
 	do(clientv3.OpDelete("big/", clientv3.WithPrefix()))
-	undelete(0, "3 keys were written", "--prefix", "big/", fmt.Sprint("--at=", then))
+	undelete(0, "written or deleted: 3.", "--prefix", "big/", fmt.Sprint("--at=", then))
 	for key, value := range values {
 		holds(key, value)
 	}
@@ -159,12 +159,12 @@ func TestUndeleteValuesIntegration(t *testing.T) {
 		t.Fatal(err)
 	}
 	undelete(128, "needs --at", "one", "--at=")
-	undelete(0, "1 keys were written", "one")
+	undelete(0, "written or deleted: 1.", "one")
 	undelete(0, "nothing to write", "one")
 	holds("one", "last")
 	undelete(1, "is not known", "lost")
 	undelete(1, "lease of the key has expired", "lock")
-	undelete(0, "1 keys were written", "lock", "--without-lease")
+	undelete(0, "written or deleted: 1.", "lock", "--without-lease")
 
 	// With --exact a key also gets its lease back, or loses one.
 	if lease, err = c.Grant(ctx, 1000); err != nil {
@@ -172,7 +172,7 @@ func TestUndeleteValuesIntegration(t *testing.T) {
 	}
 	without, with := do(clientv3.OpPut("same", "1")), do(clientv3.OpPut("same", "1", clientv3.WithLease(lease.ID)))
 	for _, step := range [][2]int64{{without, 0}, {with, int64(lease.ID)}} {
-		undelete(0, "1 keys were written", "same", "--exact", fmt.Sprint("--at=", step[0]))
+		undelete(0, "written or deleted: 1.", "same", "--exact", fmt.Sprint("--at=", step[0]))
 		if r, err := c.Get(ctx, "same"); err != nil || r.Kvs[0].Lease != step[1] {
 			t.Errorf("as of revision %d the key is %v, %v", step[0], r, err)
 		}
@@ -217,7 +217,7 @@ func TestArchiveIsBehindIntegration(t *testing.T) {
 	do(c.Delete(ctx, "k"))
 	await(1, "has an older value", "undelete", "k", "--yes", "--from", behind)
 	await(0, "last", "get", "k", "--at=3", "--from", place)
-	await(0, "1 keys were written", "undelete", "k", "--yes", "--from", place)
+	await(0, "written or deleted: 1.", "undelete", "k", "--yes", "--from", place)
 	await(0, "last", "get", "k")
 
 	bases, err := filepath.Glob(filepath.Join(place, "*", "bases", "*"))

@@ -191,7 +191,7 @@ func (j *journey) travel() {
 	j.work("work on both sides")
 	j.cutOver("the first cut-over")
 	j.work("work at Holdfast")
-	j.says("The way back is open until", "follow", "status")
+	j.says("The failback path is open until", "follow", "status")
 	if j.setup.hasPasswords() && j.victim != "nobody" {
 		j.newRootPassword()
 	}

@@ -93,7 +93,7 @@ func (r *Renewer) takeDue() (due []holder, more bool) {
 }
 
 // assure asks the leader for the assured TTLs of the holders, and sends them to the sessions. It returns false if the
-// leader has no majority, cannot be reached, or runs an older release.
+// leader has no majority, or cannot be reached.
 func (r *Renewer) assure(holders []holder) bool {
 	ids := make([]ident.LeaseID, len(holders))
 	for i, h := range holders {

@@ -59,7 +59,7 @@ func (b *batch) relayIfDelayed() {
 	}
 	asked.Wait()
 	// If the leader still answers, the log is slow for all members, and the streams would gain nothing by moving.
-	// Otherwise the peers cannot be reached, or run an older release that does not know the call.
+	// Otherwise the peers cannot be reached.
 	if !b.decided.Load() && !r.leaderAssured.recent() {
 		r.relayFailed.set()
 		r.o.RelayFailed()

@@ -135,13 +135,11 @@ func (o *eventsOptions) show(ctx context.Context, source record.Source, q *holdf
 		}
 		return err
 	}
-	// The limit counts what is printed. The command applies it, because members up to 0.6.0 refuse WithoutMerged.
-	q.Limit = record.MaxEvents
+	q.WithoutMerged = !printer.JSON // the limit counts what is printed
 	story, err := source(ctx, q)
 	if err != nil {
 		return err
 	}
-	story = record.Trim(story, &holdfastpb.EventsRequest{Limit: o.limit, WithoutMerged: !printer.JSON})
 	if len(story.Events) == 0 && !printer.JSON {
 		what := "events"
 		if q.Incidents {
@@ -161,9 +159,7 @@ func clusterEvents(client *clientv3.Client, to *connect.Connector) record.Source
 	return func(ctx context.Context, q *holdfastpb.EventsRequest) (*holdfastpb.EventsResponse, error) {
 		ctx, cancel := context.WithTimeout(ctx, to.Timeout)
 		defer cancel()
-		story, err := connect.FromNewRelease(ctx, to, func() (*holdfastpb.EventsResponse, error) {
-			return browse.Events(ctx, q, grpc.WaitForReady(true), grpc.MaxCallRecvMsgSize(64<<20))
-		})
+		story, err := browse.Events(ctx, q, grpc.WaitForReady(true), grpc.MaxCallRecvMsgSize(64<<20))
 		outage := status.Code(err) == codes.Unavailable || errors.Is(ctx.Err(), context.DeadlineExceeded)
 		if err != nil && answered && outage {
 			gap := &holdfastpb.RecordGap{Member: "The cluster", Reason: "no endpoint answers; trying again",

@@ -111,7 +111,7 @@ func (r *roundTrip) writeWithJumps(offset time.Duration) {
 }
 
 func (r *roundTrip) backUp(at time.Time) {
-	b, err := backupsource.Open(r.t.Context(), r.seat, nil, true)
+	b, err := backupsource.Open(r.t.Context(), r.seat, nil)
 	check(r.t, err)
 	dir, err := backup.Open(vfs.Default, r.backups)
 	check(r.t, err)

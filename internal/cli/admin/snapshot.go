@@ -100,7 +100,7 @@ func snapshotExportCommand() *cobra.Command {
 			result := output.Object{"file": args[1], "revision": s.Revision, "keys": s.Keys}
 			return output.Result(cmd, result,
 				"Snapshot saved at %s. It is at revision %d with %s.\n",
-				args[1], s.Revision, terminal.Count(cmd, s.Keys, "key"))
+				args[1], s.Revision, shell.Count(s.Keys, "key"))
 		}),
 	}
 	keys.AddTo(c.Flags())

@@ -38,7 +38,7 @@ func TestUndeleteLogsInOnce(t *testing.T) {
 		m.root("del "+key).is(t, 0)
 	}
 	before := m.logins()
-	m.root("undelete --prefix /a/ --since=2 --yes").is(t, 0, "3 keys were written")
+	m.root("undelete --prefix /a/ --since=2 --yes").is(t, 0, "written or deleted: 3.")
 	if n := m.logins() - before; n != 1 {
 		t.Errorf("it has logged in %d times", n)
 	}

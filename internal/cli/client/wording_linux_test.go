@@ -9,7 +9,7 @@ import (
 	"holdfast/internal/testkit/servertest"
 )
 
-// A terminal gets the manual's terms and correct plurals. A pipe gets the words of earlier releases.
+// A terminal gets the manual's terms and correct plurals. A pipe gets the words that the manual of 0.8.0 shows.
 func TestWordingAtTerminalAndInPipe(t *testing.T) {
 	endpoint := "--endpoints=" + servertest.Start(t).Endpoint()
 	file := filepath.Join(t.TempDir(), "keys.yaml")

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"time"
 
 	"github.com/spf13/cobra"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -14,7 +13,6 @@ import (
 	"holdfast/internal/cli/cmdline"
 	"holdfast/internal/cli/output"
 	"holdfast/internal/holdfastpb"
-	"holdfast/internal/lib/throttle"
 )
 
 // Browse runs do with a client of holdfast.v1.Browse, the gRPC service behind ls, find, du, top and can.
@@ -38,20 +36,6 @@ func (c *Connector) WithExtension(cmd *cobra.Command, do func(context.Context, *
 		}
 		return err
 	})
-}
-
-// FromNewRelease repeats a read that an earlier release does not know, because another endpoint may be upgraded.
-// A client sends its calls to the connected endpoints in turn, and connects to all within the dial timeout.
-func FromNewRelease[T any](ctx context.Context, c *Connector, read func() (T, error)) (T, error) {
-	ctx, cancel := context.WithTimeout(ctx, c.Spec.DialTimeout)
-	defer cancel()
-	for {
-		response, err := read()
-		tryNext := status.Code(err) == codes.Unimplemented && len(c.Spec.Endpoints) > 1
-		if !tryNext || !throttle.Sleep(ctx, 100*time.Millisecond) {
-			return response, err
-		}
-	}
 }
 
 // WithClient calls do with a client. There is no time limit, unless --command-timeout is given.

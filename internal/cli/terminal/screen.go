@@ -2,7 +2,6 @@ package terminal
 
 import (
 	"cmp"
-	"fmt"
 	"os"
 	"strings"
 
@@ -77,16 +76,11 @@ func (s Screen) Lines(text string) string {
 // output and the errors of those, because scripts rely on them.
 func IsHoldfast(cmd *cobra.Command) bool { return cmd.Root().Name() == "holdfast" }
 
-// Wording returns current if the standard output of cmd is a terminal. Otherwise it returns piped, the
-// text of earlier releases, which scripts may look for.
+// Wording returns current if the standard output of cmd is a terminal. Otherwise it returns piped, a text that the
+// manual of release 0.8.0 shows, so that scripts may look for it.
 func Wording(cmd *cobra.Command, current, piped string) string {
 	if ScreenOf(cmd, cmd.OutOrStdout()).Terminal {
 		return current
 	}
 	return piped
-}
-
-// Count formats a number with a noun for the standard output of cmd. Piped output always has the plural.
-func Count[N int | int64 | uint64](cmd *cobra.Command, n N, noun string) string {
-	return Wording(cmd, shell.Count(n, noun), fmt.Sprintf("%d %ss", n, noun))
 }

@@ -17,24 +17,18 @@ func (m *Monitor) LeaderTime(from ident.MemberID, applied ident.Position) uint64
 
 // SettledTime returns Facts.Settled of the last report of a peer. It is 0 unless that peer led in term.
 func (m *Monitor) SettledTime(from ident.MemberID, term ident.Term) uint64 {
-	if r := &m.add(from).report; r.Term == term && r.settled != nil {
-		return *r.settled
+	if r := &m.add(from).report; r.Term == term {
+		return r.settled
 	}
 	return 0
 }
 
-// PeersInheritTime reports whether every peer runs a release that, as the next leader, continues from SettledTime.
-func (m *Monitor) PeersInheritTime() bool {
-	return !slices.ContainsFunc(m.peers, func(p *peer) bool { return !p.Observer && p.report.settled == nil })
-}
-
 // SharesTime reports whether this member's reports give all peers the cluster time as exactly as entries would. They do
-// not if a peer runs an older release, or is away and may serve clients before the next report reaches it.
+// not if a peer is away, and may serve clients before the next report reaches it.
 // An observer that is away must not cost the voters syncs, so it does not count.
 func (m *Monitor) SharesTime() bool {
 	return !slices.ContainsFunc(m.peers, func(p *peer) bool {
-		older := p.report.extension == extension{}
 		away := !m.reportedWithin(p, 3*reportInterval) || !p.report.Accepts
-		return m.tick > 5*reportInterval/4 || !p.Observer && (older || away)
+		return m.tick > 5*reportInterval/4 || !p.Observer && away
 	})
 }

@@ -10,19 +10,12 @@ import (
 func TestTimeInReports(t *testing.T) {
 	m := NewMonitor(1, 100*time.Millisecond, time.Second)
 	r := report{summary: summary{Accepts: true, Term: 3, Leader: 2, Applied: 10}}
-	if err := m.Receive(2, r.encode()); err != nil || m.SharesTime() {
-		t.Errorf("a member of an older release counts as knowing the time, %v", err)
+	r.extension, r.settled = extension{Patience: time.Second, Time: 77}, 70
+	if m.add(2); m.SharesTime() {
+		t.Error("a member that has sent no report counts as knowing the time")
 	}
-	r.extension = extension{Patience: time.Second, Time: 77}
 	if err := m.Receive(2, r.encode()); err != nil || !m.SharesTime() {
-		t.Errorf("a member of this release counts as not knowing the time, %v", err)
-	}
-	if m.PeersInheritTime() {
-		t.Error("a member of 0.5.0 counts as continuing from a reported time")
-	}
-	r.settled = new(uint64(70))
-	if err := m.Receive(2, r.encode()); err != nil || !m.PeersInheritTime() {
-		t.Errorf("a member of this release counts as continuing only from the log, %v", err)
+		t.Errorf("a member that reports counts as not knowing the time, %v", err)
 	}
 	if own, other := m.SettledTime(2, 3), m.SettledTime(2, 4); own != 70 || other != 0 {
 		t.Errorf("the settled time is %d in its term, and %d in another", own, other)

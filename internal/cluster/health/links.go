@@ -18,9 +18,6 @@ func (m *Monitor) unheard(p *peer) time.Duration { return max(m.now-p.heardAt, p
 
 // silence returns for how long one end of the link with p has not heard the other.
 func (m *Monitor) silence(p *peer) time.Duration {
-	if !p.Reports {
-		return m.now - p.heardAt
-	}
 	// p cannot have heard this member while its process did not run.
 	return max(m.unheard(p), min(p.report.linkTo(m.self).Silence, m.now-m.resumedAt))
 }
@@ -30,7 +27,7 @@ func (m *Monitor) lost(p *peer) bool  { return m.silence(p) >= m.patience*5/4 }
 
 // reportedWithin reports whether the last report of p is younger than d.
 func (m *Monitor) reportedWithin(p *peer, d time.Duration) bool {
-	return p != nil && p.Reports && p.report.Version != 0 && m.now-p.heardAt < d
+	return p != nil && p.report.Version != 0 && m.now-p.heardAt < d
 }
 
 // Lost returns the other members with which this one has no link.
@@ -109,11 +106,7 @@ func (m *Monitor) updatePeers(passed time.Duration) {
 	}
 	for _, p := range m.peers {
 		p.data.observe(passed, p.report.sentTo(m.self) > p.Arrived, p.Arrived)
-		// An older release sends no reports, so being connected counts as being heard.
-		if !p.Reports && p.Connected {
-			p.report, p.heardAt = report{}, m.now
-		}
-		if m.silence(p) >= m.patience/2 || p.report.Version == 0 && (p.Reports || !p.Connected) {
+		if m.silence(p) >= m.patience/2 || p.report.Version == 0 {
 			if up := m.now - p.downAt; up > passed && up < outagesLast*m.patience {
 				p.unsteadyUntil = m.now + outagesLast*m.patience
 			}
@@ -162,7 +155,7 @@ func (m *Monitor) quorum() int {
 }
 
 // Linked reports whether this member has working links to a leader and to every voter that another voter hears. Only then
-// can the cluster count on it when the next member stops. A release without reports is taken to hear everybody.
+// can the cluster count on it when the next member stops.
 func (m *Monitor) Linked() bool {
 	missing := func(p *peer) bool {
 		hears := func(other *peer) bool { return m.works(other) && other.report.linkTo(p.ID).Silence < m.patience }

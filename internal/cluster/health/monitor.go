@@ -46,8 +46,7 @@ type Peer struct {
 	ID        ident.MemberID
 	Voter     bool
 	Observer  bool
-	Reports   bool // its release sends reports
-	Connected bool // as the transport sees it, which takes seconds; it counts only for a peer without reports
+	Connected bool // as the transport sees it; only for the events about links
 
 	Sent, Arrived uint64 // bytes of entries and commands to it and from it; see transport.Transport.DataBytes
 }
@@ -145,7 +144,7 @@ func (m *Monitor) Receive(from ident.MemberID, payload []byte) error {
 		return err
 	}
 	p := m.add(from) // it may have been added by a change that this member has not applied yet
-	p.Reports, p.report, p.heardAt = true, r, m.now
+	p.report, p.heardAt = r, m.now
 	p.longStall = max(p.longStall, r.Waiting)
 	if r.Fault != None {
 		p.longStall = 0
@@ -277,7 +276,7 @@ func (m *Monitor) othersServe(fault Fault, lasted time.Duration) bool {
 	}
 	// Without this member's log, the others need a majority of their own.
 	return fault != LogStalled && fault != LoopStalled || m.quorum() <= m.voters(func(p *peer) bool {
-		return better(p) || !p.Reports && p.Connected || m.reportedWithin(p, m.patience/2) && p.report.Fault == ApplierStalled
+		return better(p) || m.reportedWithin(p, m.patience/2) && p.report.Fault == ApplierStalled
 	})
 }
 
@@ -304,7 +303,7 @@ func (m *Monitor) Report() (payload []byte, to []ident.MemberID) {
 	r := report{summary: summary{Fault: m.found, Standing: m.standing(m.works), Accepts: !f.Starting && !f.Untrusted && !m.state.TurnsAway,
 		Pauses: uint8(len(m.pauses)), Term: f.Term, Leader: f.Leader, Applied: f.Applied, Waiting: m.waiting()}}
 	r.offer, m.offered, r.expiryRoom = f.Offer, f.Offer.Open, f.ExpiryRoom
-	r.extension, r.settled, r.footprint = extension{m.ownPatience, f.Ample, f.Time}, &f.Settled, f.Footprint
+	r.extension, r.settled, r.footprint = extension{m.ownPatience, f.Ample, f.Time}, f.Settled, f.Footprint
 	r.history = f.History
 	if m.Withdraws() && f.Leader == m.self {
 		r.Leader = 0 // see Resigned

@@ -16,7 +16,7 @@ const testTick = 100 * time.Millisecond
 type member struct {
 	*Monitor
 	Facts
-	logStalls, applierStalls, loopStalls, frozen, older bool
+	logStalls, applierStalls, loopStalls, frozen bool
 }
 
 type cluster struct {
@@ -46,7 +46,7 @@ func (c *cluster) run(t *testing.T, d time.Duration) (turned map[int]time.Durati
 	for passed := testTick; passed <= d; passed += testTick {
 		c.now += testTick
 		for i, m := range c.members {
-			if m.frozen || m.older {
+			if m.frozen {
 				continue
 			}
 			m.Commit++
@@ -63,7 +63,7 @@ func (c *cluster) run(t *testing.T, d time.Duration) (turned map[int]time.Durati
 			m.Peers = nil
 			for j, other := range c.members {
 				if j != i {
-					m.Peers = append(m.Peers, Peer{ID: other.self, Voter: other.Voter, Reports: !other.older, Connected: !c.cut[[2]int{i, j}]})
+					m.Peers = append(m.Peers, Peer{ID: other.self, Voter: other.Voter})
 				}
 			}
 			if m.Update(c.now, m.Facts).TurnsAway && turned[i] == 0 {
@@ -102,10 +102,6 @@ func TestStates(t *testing.T) {
 		"an applier, on purpose":       {3, func(_ *cluster, m []*member) { m[1].applierStalls, m[1].Untrusted = true, true }, nil},
 		"the log of the only voter":    {2, func(_ *cluster, m []*member) { m[0].logStalls, m[1].Voter = true, false }, states{0: {Fault: LogStalled}}},
 		"a log that is needed":         {3, func(_ *cluster, m []*member) { m[1].logStalls, m[2].frozen = true, true }, states{1: {Fault: LogStalled}}},
-		"a log beside an older peer":   {3, func(_ *cluster, m []*member) { m[1].logStalls, m[2].older = true, true }, states{1: away(LogStalled)}},
-		"an applier among older peers": {3, func(_ *cluster, m []*member) { m[0].older, m[1].applierStalls, m[2].older = true, true, true }, nil},
-		"cut from older peers": {3, func(c *cluster, m []*member) { m[0].older, m[2].older = true, true; c.sever(1, 0, 2) },
-			states{1: {CutOff, true, false}}},
 		"a lone survivor":              {3, func(_ *cluster, m []*member) { m[1].frozen, m[2].frozen = true, true }, states{0: {CutOff, true, false}}},
 		"one of two":                   {2, func(_ *cluster, m []*member) { m[1].frozen = true }, states{0: {Fault: CutOff}}},
 		"the leader alone":             {3, func(_ *cluster, m []*member) { m[0].frozen = true }, nil},
@@ -243,12 +239,11 @@ func TestDifferentTimeouts(t *testing.T) {
 // A full member stops taking entries only while a majority is live, keeps up and has ample room.
 func TestDispensable(t *testing.T) {
 	for name, change := range map[string]func(*member){
-		"":              func(*member) {},
-		"little room":   func(m *member) { m.Ample = false },
-		"dead":          func(m *member) { m.frozen = true },
-		"older release": func(m *member) { m.older = true },
-		"learner":       func(m *member) { m.Voter = false },
-		"behind":        func(m *member) { m.applierStalls, m.Commit, m.Applied = true, 0, 1 },
+		"":            func(*member) {},
+		"little room": func(m *member) { m.Ample = false },
+		"dead":        func(m *member) { m.frozen = true },
+		"learner":     func(m *member) { m.Voter = false },
+		"behind":      func(m *member) { m.applierStalls, m.Commit, m.Applied = true, 0, 1 },
 	} {
 		c := newCluster(3, time.Second)
 		full := c.members[2]
@@ -316,7 +311,7 @@ func TestReportFormat(t *testing.T) {
 	want := report{summary{Fault: CutOff, Standing: led, Accepts: true, Term: 7, Leader: 1, Applied: 256, Waiting: time.Second}, []link{{2, 5, 6}},
 		extension{9, true, 4}, []uint64{8},
 		admission.Offer{Open: true, Quota: admission.Room{Size: 4, Left: 3}, Disk: admission.Room{Size: 2, Left: 1}},
-		new(uint64(3)), 5, 6, History{true, 7, 8}}
+		3, 5, 6, History{true, 7, 8}}
 	b := want.encode()
 	if hex.EncodeToString(b) != golden+extended+offer+settled+expiryRoom+footprint+history {
 		t.Errorf("the format has changed: %x", b)
@@ -325,11 +320,8 @@ func TestReportFormat(t *testing.T) {
 		t.Errorf("decoded: %+v, %v", got, err)
 	}
 	for n := range b {
-		// The reports of older releases end at these lengths.
-		older := n == len(golden)/2 || n == len(golden+extended)/2 || n == len(golden+extended+offer)/2
-		older = older || n == len(golden+extended+offer+settled)/2 || n == len(b)-len(footprint+history)/2
-		older = older || n == len(b)-len(history)/2
-		if _, err := decodeReport(b[:n]); (err == nil) != older {
+		of080 := n == len(b)-len(history)/2 // the reports of 0.8.0 end there
+		if _, err := decodeReport(b[:n]); (err == nil) != of080 {
 			t.Errorf("%d of %d bytes: %v", n, len(b), err)
 		}
 	}

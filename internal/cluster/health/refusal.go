@@ -7,8 +7,7 @@ import "strings"
 const RefusalText = "there is no connection available"
 
 // IsRefusal reports whether the text of a client's error says that a running member has turned the call away: with
-// RefusalText, by ending a stream, or with GOAWAY, for which grpc-go has two texts. A member sends GOAWAY when it stops,
-// and an older release also when it is unhealthy.
+// RefusalText, by ending a stream, or with GOAWAY, for which grpc-go has two texts. A member sends GOAWAY when it stops.
 func IsRefusal(text string) bool {
 	for _, part := range []string{RefusalText, "this member is unhealthy", "the connection is draining", "server is draining the connection"} {
 		if strings.Contains(text, part) {

@@ -17,18 +17,15 @@ type report struct {
 	summary
 	links []link
 	extension
-	sent  []uint64        // for each link, Peer.Sent
-	offer admission.Offer // zero in the reports of releases up to 0.4.0
-	// settled is Facts.Settled. It is nil in the reports of releases up to 0.5.0, which do not continue from that time.
-	settled *uint64
-	// expiryRoom is Facts.ExpiryRoom. It is 0 in the reports of releases up to 0.6.0.
-	expiryRoom int64
-	// footprint is Facts.Footprint. It is 0 in the reports of releases up to 0.7.0.
-	footprint int64
-	history   History // zero in the reports of 0.8.0
+	sent       []uint64 // for each link, Peer.Sent
+	offer      admission.Offer
+	settled    uint64  // Facts.Settled
+	expiryRoom int64   // Facts.ExpiryRoom
+	footprint  int64   // Facts.Footprint
+	history    History // zero in the reports of 0.8.0
 }
 
-// extension is zero in the reports of releases that end them after the links.
+// extension has the fields that follow the links.
 type extension struct {
 	Patience time.Duration // as the sender's own election timeout gives it
 	Ample    bool          // its disk has ample room
@@ -78,12 +75,10 @@ func (r *report) encode() []byte {
 	b, _ = binary.Append(b, binary.BigEndian, &r.extension)
 	b, _ = binary.Append(b, binary.BigEndian, r.sent[:len(links)])
 	b, _ = binary.Append(b, binary.BigEndian, &r.offer)
-	if r.settled != nil {
-		b = binary.BigEndian.AppendUint64(b, *r.settled)
-		b = binary.BigEndian.AppendUint64(b, uint64(r.expiryRoom))
-		b = binary.BigEndian.AppendUint64(b, uint64(r.footprint))
-		b, _ = binary.Append(b, binary.BigEndian, &r.history)
-	}
+	b = binary.BigEndian.AppendUint64(b, r.settled)
+	b = binary.BigEndian.AppendUint64(b, uint64(r.expiryRoom))
+	b = binary.BigEndian.AppendUint64(b, uint64(r.footprint))
+	b, _ = binary.Append(b, binary.BigEndian, &r.history)
 	return b
 }
 
@@ -97,22 +92,10 @@ func decodeReport(b []byte) (r report, err error) {
 		return report{}, errReport
 	}
 	r.links, r.sent = make([]link, r.Links), make([]uint64, r.Links)
-	if !read(r.links) || rest.Len() > 0 && !(read(&r.extension) && read(r.sent)) {
-		return report{}, errReport
-	}
-	if rest.Len() > 0 && !read(&r.offer) {
-		return report{}, errReport
-	}
-	if rest.Len() > 0 {
-		if r.settled = new(uint64); !read(r.settled) {
+	for _, field := range []any{r.links, &r.extension, r.sent, &r.offer, &r.settled, &r.expiryRoom, &r.footprint} {
+		if !read(field) {
 			return report{}, errReport
 		}
-	}
-	if rest.Len() > 0 && !read(&r.expiryRoom) {
-		return report{}, errReport
-	}
-	if rest.Len() > 0 && !read(&r.footprint) {
-		return report{}, errReport
 	}
 	if rest.Len() > 0 && !read(&r.history) {
 		return report{}, errReport

@@ -18,8 +18,7 @@ func (m *Monitor) hasRoom(p *peer) bool { return p != nil && p.report.Ample && m
 
 // awaited reports whether the report of a peer may still be under way, after a start or a fault of the links.
 func (m *Monitor) awaited(p *peer) bool {
-	known := m.reportedWithin(p, m.patience) || p.Connected && !p.Reports
-	return m.now < m.unsureUntil && !known
+	return m.now < m.unsureUntil && !m.reportedWithin(p, m.patience)
 }
 
 // roomElsewhere reports whether a majority can go on writing without this member.

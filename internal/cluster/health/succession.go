@@ -261,7 +261,7 @@ func (s *Succession) mayLead(now time.Duration, f Leadership, v Voter, cause Cau
 	return c != nil && now-c.connectedSince >= s.probation(v.ID) && now-c.fitSince >= s.election && s.reachesAll(f, v)
 }
 
-// reachesAll reports whether v has a link with every voter that follows this leader. An older release is only asked.
+// reachesAll reports whether v has a link with every voter that follows this leader. One without a report is only asked.
 func (s *Succession) reachesAll(f Leadership, v Voter) bool {
 	m := s.monitor
 	p := m.peer(v.ID)

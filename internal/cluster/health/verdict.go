@@ -149,10 +149,9 @@ func (m *Monitor) Sickness(id ident.MemberID) (reason string, faulty bool) {
 	return "", false
 }
 
-// PeersServe reports whether another voter serves clients. A voter counts until its first report is due, and one of a
-// release without reports counts while it is connected.
+// PeersServe reports whether another voter serves clients. A voter counts until its first report is due.
 func (m *Monitor) PeersServe() bool {
 	return m.voters(func(p *peer) bool {
-		return m.serves(p) || p.report.Version == 0 && (p.Connected || m.now < m.unsureUntil)
+		return m.serves(p) || p.report.Version == 0 && m.now < m.unsureUntil
 	}) > 0
 }

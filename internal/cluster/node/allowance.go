@@ -121,7 +121,7 @@ func (s *Space) ownOffer(v space.Verdict) admission.Offer {
 }
 
 // clusterOffer returns the tightest offer of this member and all others except observers. It is open if every NOSPACE
-// alarm permits small writes. An alarm of an unknown member or of an older release does not.
+// alarm permits small writes. An alarm of an unknown member does not.
 func (s *Space) clusterOffer() admission.Offer {
 	v := s.Verdict()
 	own := s.ownOffer(v)

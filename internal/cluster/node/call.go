@@ -23,7 +23,7 @@ type CallHandler func(ctx context.Context, argument string, request []byte) ([]b
 func (p *Peers) HandleCall(name string, h CallHandler) { p.callHandlers.Store(name, h) }
 
 // ExpectCalls names peer calls that the layers above the node may handle later. Until then they are answered with
-// ErrStarting, so that the member that asks does not take this one for an older release. awaited adds what the start
+// ErrStarting, so that the member that asks does not take that for a failure. awaited adds what the start
 // waits for. All releases look for the text of ErrStarting inside the answer.
 func (p *Peers) ExpectCalls(awaited func() string, names ...string) {
 	starting := func(context.Context, string, []byte) ([]byte, error) {

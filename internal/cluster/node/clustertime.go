@@ -92,7 +92,7 @@ func (n *Node) KeepTime() {
 // mayWithholdTime reports whether the next entry with the time can wait for the next call.
 func (n *Node) mayWithholdTime() bool {
 	n.monitor.mu.Lock()
-	shared, inherited := n.monitor.mu.health.SharesTime(), n.monitor.mu.health.PeersInheritTime()
+	shared := n.monitor.mu.health.SharesTime()
 	n.monitor.mu.Unlock()
 	lead, applied := n.leading.Load(), n.applied.Load()
 	// An entry that is not applied yet may grant a shorter lease.
@@ -111,9 +111,6 @@ func (n *Node) mayWithholdTime() bool {
 	}
 	// A token ends without an entry, so lost time could make an expired one valid again.
 	interval := min(mu.lease/2, n.shortestTokenTTL()/100)
-	if !inherited { // a failover would lose the whole interval
-		interval = min(interval, mu.lease/100)
-	}
 	// The intervals of a new leader grow gradually, so that leases expire even if every leader crashes soon.
 	return age+2*timeInterval < min(interval, time.Duration(applied.Elapsed-lead.base))
 }

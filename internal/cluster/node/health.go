@@ -188,7 +188,7 @@ func isHeartbeat(m transport.Message) bool {
 }
 
 // assess recomputes this member's health. It sends ms, together with a health report for the peers if one is due.
-// Releases that do not accept reports get none. The caller has the turn.
+// The caller has the turn.
 func (m *monitor) assess(ms []transport.Message) {
 	facts := m.facts()
 	m.mu.Lock()
@@ -202,7 +202,7 @@ func (m *monitor) assess(ms []transport.Message) {
 	m.stuck.Store(loopStall > stalledAfter && logStall <= stalledAfter)
 	m.mu.Unlock()
 	for _, id := range receivers {
-		if hello, _ := m.transport.Hello(id); hello.Reports {
+		if _, met := m.transport.Hello(id); met {
 			ms = append(ms, transport.Message{
 				From: m.self, To: id, Kind: transport.KindHealth, Payload: report,
 			})
@@ -256,11 +256,10 @@ func (m *monitor) facts() health.Facts {
 			f.Voter, f.Observer = !member.Learner, member.Observer
 			continue
 		}
-		hello, _ := m.transport.Hello(member.ID)
 		_, connected := m.transport.Active(member.ID)
 		sent, arrived := m.transport.DataBytes(member.ID)
 		f.Peers = append(f.Peers, health.Peer{ID: member.ID, Voter: !member.Learner, Observer: member.Observer,
-			Reports: hello.Reports, Connected: connected, Sent: sent, Arrived: arrived})
+			Connected: connected, Sent: sent, Arrived: arrived})
 	}
 	return f
 }

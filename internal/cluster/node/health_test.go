@@ -19,10 +19,6 @@ type reportCounter struct {
 	all, alone int
 }
 
-func (*reportCounter) Hello(ident.MemberID) (transport.Hello, bool) {
-	return transport.Hello{Reports: true}, true
-}
-
 func (c *reportCounter) Send(ms []transport.Message) {
 	has := func(kind transport.Kind) bool {
 		return slices.ContainsFunc(ms, func(m transport.Message) bool { return m.Kind == kind })

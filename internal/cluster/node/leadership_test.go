@@ -26,6 +26,8 @@ import (
 func TestTransfer(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		net, all := seats(t, 3, nil)
+		leader(t, all)
+		time.Sleep(time.Second) // a handover waits until the successor has reported that its start is over
 		for range 5 {
 			first := leader(t, all)
 			rest := others(all, first)

@@ -40,18 +40,24 @@ func TestNoRoomAndGone(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		all := attended(t, 3, nodetest.DefaultTicks)
 		first := leader(t, all)
-		full := others(all, first)[0]
-		full.SpareFailed(errors.New("the disk is full"))
-		until(t, "the alarm stands", func() bool { return first.CheckSpace(1) != nil })
+		full, second := others(all, first)[0], others(all, first)[1]
+		fill := func() { // one full member alone would be dispensable, and raise no alarm
+			full.SpareFailed(errors.New("the disk is full"))
+			second.SpareFailed(errors.New("the disk is full"))
+		}
+		fill()
+		until(t, "both alarms stand", func() bool { return len(first.Alarms()) == 2 && first.CheckSpace(1) != nil })
 		full.Kill()
+		second.SpareReady()
 		time.Sleep(10 * time.Minute)
 		if err := first.CheckSpace(1); err != nil {
 			t.Errorf("two of three have room, the third is gone for ten minutes: %v, %v", err, first.Alarms())
 		}
 		full.Start()
-		full.SpareFailed(errors.New("the disk is full"))
+		fill()
 		until(t, "the alarm stands again", func() bool { return first.CheckSpace(1) != nil })
 		full.SpareReady()
+		second.SpareReady()
 		time.Sleep(2 * leadertask.NoSpaceClearDelay)
 		until(t, "and goes", func() bool { return first.CheckSpace(1) == nil })
 	})

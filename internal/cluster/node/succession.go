@@ -3,22 +3,19 @@ package node
 import (
 	"context"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"slices"
 
 	"go.uber.org/zap"
 
 	"holdfast/internal/cluster/health"
-	"holdfast/internal/cluster/transport"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/machine"
 )
 
 // health.Succession decides which member should lead. This file gives it the facts, and carries out its decisions.
 
-// priorityOf returns the priority of a member. Members tell it to each other when they connect; the log has none. It is
-// 0 for members of releases that have none.
+// priorityOf returns the priority of a member. Members tell it to each other when they connect; the log has none.
 func (m *monitor) priorityOf(id ident.MemberID) int {
 	if id == m.self {
 		return int(m.settings.LeaderPriority)
@@ -104,8 +101,7 @@ func (m *monitor) askSuccessors(ctx context.Context) {
 			answer, err := m.transport.Call(soon, h.To, CallLead, request)
 			cancel()
 			refusal := string(answer)
-			// Only a member of a release that does not know the call answers with an error. It cannot decline.
-			if _, older := errors.AsType[*transport.RemoteError](err); err != nil && !older {
+			if err != nil {
 				refusal = "it does not answer: " + err.Error()
 			}
 			m.loop.run(func(l *loopState) error {

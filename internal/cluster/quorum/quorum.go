@@ -112,7 +112,7 @@ func (v Voters) Spare(up func(ident.MemberID) bool) int {
 // Needed returns the smallest majority of so many voters.
 func Needed(voters int) int { return voters/2 + 1 }
 
-// Contact is a member's last contact with a leader. The zero value means none, or a release that does not tell.
+// Contact is a member's last contact with a leader. The zero value means none.
 type Contact struct {
 	Age             time.Duration `json:"age"` // 0 at the leader
 	ElectionTimeout time.Duration `json:"electionTimeout"`

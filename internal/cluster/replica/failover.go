@@ -77,7 +77,7 @@ func (r *Replica) Gone(id ident.MemberID, priority func(ident.MemberID) int) boo
 	s := r.raw.BasicStatus()
 	switch {
 	case s.Lead == uint64(id):
-		// Members of older releases vote only after the election timeout, so go on asking for longer than that.
+		// Members that have not noticed the loss vote only after the election timeout, so go on asking for longer than that.
 		r.failover = &failover{leader: id, leaderTerm: s.GetTerm(), ticksLeft: r.abstention.election * 3 / 2, priority: priority}
 		_ = r.raw.ForgetLeader() // the error only concerns leader leases, which are not used
 	case r.failover != nil && s.Lead == raft.None && s.GetVote() == uint64(id) && s.GetTerm() > r.failover.term:

@@ -16,7 +16,7 @@ import (
 // answers at once. docs/dev/design/0015-follower-reads.md has the argument.
 //
 // For that, a follower's MsgReadIndex has its term in LogTerm and its commit index in Commit. raft ignores both fields
-// of this message, so a leader of an older release answers after its heartbeats.
+// of this message.
 
 // Read is the answer to a ReadIndex with the same Context. Any state at Index or later satisfies
 // the reads that wait for it.

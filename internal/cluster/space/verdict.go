@@ -283,7 +283,7 @@ func (v *Verdict) judgeAlarm(f *Facts, excused bool) {
 }
 
 // Reason tells why the member has no space, and which setting decides that. It is empty if there is space and no alarm
-// of this member waits for the quota. The doctors of releases up to 0.6.0 look for "inodes" and "--wal-dir" in it.
+// of this member waits for the quota.
 func (v Verdict) Reason() string {
 	switch {
 	case v.Cause == NoInodes:

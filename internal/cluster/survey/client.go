@@ -12,7 +12,6 @@ import (
 	"net"
 	"net/http"
 	"net/url"
-	"slices"
 	"strings"
 	"time"
 
@@ -74,8 +73,8 @@ func isDistrust(err error) bool {
 
 var errNoPage = errors.New("it answers 404; is it the peer URL of a Holdfast member?")
 
-// Status asks the member at a peer URL who it is (/peers) and which members it knows (/members). etcd and the releases
-// before 0.3.0 have only /members. A member that is starting has only /peers, and gives no member id there.
+// Status asks the member at a peer URL who it is (/peers) and which members it knows (/members). etcd has only /members.
+// A member that is starting has only /peers, and gives no member id there.
 func (c Client) Status(ctx context.Context, url string, silence time.Duration) (s Status, err error) {
 	ctx, cancel := context.WithTimeout(ctx, maxSilences*silence)
 	defer cancel()
@@ -102,10 +101,6 @@ func (c Client) Status(ctx context.Context, url string, silence time.Duration) (
 	var page MembersPage
 	err = json.Unmarshal(body, &page)
 	s.Cluster, s.Members, s.Removed = page.Cluster, page.Members, page.Removed
-	if i := slices.IndexFunc(s.Members, func(m Member) bool { return slices.Contains(m.PeerURLs, url) }); i >= 0 && s.Member == 0 {
-		s.Member = s.Members[i].ID
-	}
-	s.NoData = s.lacksData()
 	return s, err
 }
 

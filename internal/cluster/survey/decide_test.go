@@ -87,7 +87,6 @@ var surroundings = []named[[]Answer]{
 	{"own", running(true, nil)},
 	{"own-leaderless", running(false, nil)},
 	{"own-minority", with(running(false, nil), func(all *[]Answer) { silent(&(*all)[1]) })},
-	{"own-0.3.0", running(true, func(a *Answer) { a.Incarnation, a.Met, a.Term = 0, nil, 0 })},
 	{"own-removed-a", running(true, func(a *Answer) { a.Members, a.Removed = a.Members[1:], []ID{idOf("a")} })},
 	{"other", running(true, func(a *Answer) { a.Cluster, a.Members = 7, a.Members[1:] })},
 	{"other-leaderless", running(false, func(a *Answer) { a.Cluster, a.Members = 7, a.Members[1:] })},
@@ -178,7 +177,7 @@ func judge(d Directory, s Settings, around string, v Verdict) string {
 		if again := Decide(d, s, running(false, silent)); again.Action != Refuse || !strings.Contains(again.Why, "DIR/REFUSED") {
 			return "V3"
 		}
-	case v.Action == Join && d.Cluster != 0 && d.Incarnation != founded(1, "a").Incarnation && around != "own-0.3.0":
+	case v.Action == Join && d.Cluster != 0 && d.Incarnation != founded(1, "a").Incarnation:
 		return "V4"
 	}
 	return ""

@@ -103,7 +103,7 @@ func findLeader(s Settings, withData, silent []Answer) Verdict {
 	case withData[0].Etcd:
 		return say(Wait, "%s is a member of an etcd cluster: %s", withData[0].From, notWithEtcd)
 	case QuorumAmong(withData).Majority:
-		why += "a majority answers, so wait for its election; if that lasts, see their logs, and upgrade them if they run a release without --peers"
+		why += "a majority answers, so wait for its election; if that lasts, see their logs"
 	case QuorumAmong(withData).Led:
 		why += "they have just heard a leader, so check the network between it and this member, and the list"
 	default:

@@ -58,18 +58,15 @@ type Status struct {
 	// Term is its Raft term, and Leads is the same if it leads.
 	Term  uint64 `json:"term,omitempty"`
 	Leads uint64 `json:"leads,omitempty"`
-	// LastIndex and LastTerm are those of the last entry in its log. Releases up to 0.5.0 do not tell them.
+	// LastIndex and LastTerm are those of the last entry in its log.
 	LastIndex ident.Index `json:"lastIndex,omitempty"`
 	LastTerm  ident.Term  `json:"lastTerm,omitempty"`
-	// Leader is its last contact with a leader, and Joint is set during a change of several voters. Releases up to
-	// 0.6.0 tell neither.
+	// Leader is its last contact with a leader, and Joint is set during a change of several voters.
 	Leader quorum.Contact `json:"leader,omitzero"`
 	Joint  *Joint         `json:"joint,omitempty"`
 	// NoRoom says that it has no room for a snapshot beyond the end of its log. It votes, but acknowledges no entry.
-	// Releases up to 0.7.0 do not tell that.
 	NoRoom bool `json:"noRoom,omitempty"`
-	// Ran has the members that it knows to have run, and Removed those that it knows to be removed. Only 0.3.0 reads Ran.
-	Ran     []ID `json:"ran,omitempty"`
+	// Removed has the members that it knows to be removed.
 	Removed []ID `json:"removed,omitempty"`
 
 	// URL is the member's place in its list.
@@ -82,10 +79,10 @@ type Status struct {
 	// Forces is set while a member starts with --force-new-cluster, or to complete a recovery.
 	// Until it has had a leader, it may still name its old peers.
 	Forces bool `json:"forces,omitempty"`
-	// Restored is set by a running member whose directory a restore has made. Releases up to 0.5.0 never set it.
+	// Restored is set by a running member whose directory a restore has made.
 	Restored bool `json:"restored,omitempty"`
 
-	Members []Member `json:"-"` // from GET /members, which all releases have
+	Members []Member `json:"-"` // from GET /members
 	Etcd    bool     `json:"-"`
 	// Unapplied says that its log has entries that its store lacks. A member knows that only of itself.
 	Unapplied bool `json:"-"`
@@ -134,17 +131,11 @@ func StatusOf(n *node.Node, met func(ident.MemberID) uint64) Status {
 			s.Removed = append(s.Removed, ID(m.ID))
 			continue
 		}
-		if m.Name != "" || incarnation != 0 {
-			s.Ran = append(s.Ran, ID(m.ID))
-		}
 		s.Members = append(s.Members, Member{ID(m.ID), m.Name, m.PeerURLs, m.ClientURLs, m.Learner, incarnation != 0})
 	}
-	s.NoData = s.lacksData()
+	s.NoData = len(s.Members) == 0 && s.LastIndex == 0 // the first store brings the members
 	return s
 }
-
-// lacksData reports whether a running member has nothing of its cluster yet. The first store brings the members.
-func (s *Status) lacksData() bool { return len(s.Members) == 0 && s.LastIndex == 0 }
 
 func identityOf(id ident.Identity, lineage ident.Lineage) Identity {
 	return Identity{Cluster: ID(id.Cluster), Member: ID(id.Member), Incarnation: ID(id.Incarnation),

@@ -122,8 +122,8 @@ func (t *Transport) settle(peer ident.MemberID, err error, urls []string) {
 	}
 }
 
-// awaitAcceptance waits for the first byte after the hellos, and returns a connection that still delivers it. A peer of
-// any release sends a frame at once if it accepts this member, and otherwise closes the connection.
+// awaitAcceptance waits for the first byte after the hellos, and returns a connection that still delivers it. A peer
+// sends a frame at once if it accepts this member, and otherwise closes the connection.
 func (t *Transport) awaitAcceptance(conn net.Conn) (net.Conn, error) {
 	stop := context.AfterFunc(t.ctx, func() { _ = conn.Close() })
 	defer stop()

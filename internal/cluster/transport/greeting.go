@@ -8,7 +8,7 @@ import (
 	"holdfast/internal/lib/ident"
 )
 
-// This file has every decision about a hello (P5, P8, P10), as pure functions. docs/dev/histories.md has the table.
+// This file has every decision about a hello (P5, P8, P10, P11), as pure functions. docs/dev/histories.md has the table.
 
 // Party is what a member knows when it exchanges hellos.
 type Party struct {
@@ -65,8 +65,8 @@ func (p Party) hello(to ident.MemberID, class Class) hello {
 	}
 }
 
-// first returns h without the incarnation that it knows of the peer. Up to release 0.3.0, a peer stops if that differs
-// from its own, even if this member is the stale one. So it is sent in a second hello, and only after ErrPeerDataLost.
+// first returns h without the incarnation that it knows of the peer. A peer may stop if that differs from its own.
+// So it is sent in a second hello, and only if the peer's answer has led to ErrPeerDataLost.
 func (h hello) first() hello {
 	h.known = 0
 	return h
@@ -96,15 +96,17 @@ func (p Party) answer(h hello) (w helloReply, refusal error) {
 	own := p.Hello.history(p.Identity, h.from, p.Met[h.from])
 	peer := h.versions.history(ident.Identity{Cluster: h.cluster, Member: h.from, Incarnation: h.incarnation},
 		h.to, h.known)
-	relation := ident.Relate(own, peer)
+	relation, tooOld := ident.Relate(own, peer), checkRelease(h.versions)
 	if relation == ident.Unknown && h.cluster == w.cluster {
 		refusal = otherHistory(h.from)
 	}
 	switch {
 	case h.cluster != w.cluster:
 		w.status = statusWrongCluster
-	case slices.Contains(p.Removed, h.from): // of the refusals for a recovery, releases up to 0.5.0 know only this one
+	case slices.Contains(p.Removed, h.from):
 		w.status = statusRemoved
+	case tooOld != nil: // before its claims, which must not stop this member
+		w.status, refusal = statusVersion, tooOld
 	case relation == ident.Unknown:
 		w.status = statusWrongCluster
 	case h.to != w.member || h.from == w.member:
@@ -138,7 +140,9 @@ func (p Party) conclude(h hello, w helloReply, url string) error {
 	// an id that the cluster has replaced.
 	changed := sameID && own.KnowsAnother(peer)
 	other := changed && w.member == h.to
-	switch {
+	switch tooOld := checkRelease(w.versions); {
+	case sameID && tooOld != nil: // before its claims, which must not stop this member
+		return fmt.Errorf("member %v at %s: %w", w.member, url, tooOld)
 	case sameID && relation == ident.Unknown:
 		return otherHistory(w.member) // whatever it says about this member is about that history
 	case changed && (w.status == statusDataLost || w.status == statusRemoved): // neither can tell which is right

@@ -85,8 +85,8 @@ var (
 	ErrWrongCluster = errors.New("the other member belongs to another cluster")
 	// ErrWrongMember means that another member than expected answers at the URL.
 	ErrWrongMember = errors.New("another member answers there")
-	// ErrVersion means that the two members have no protocol version in common.
-	ErrVersion = errors.New("the other member has no peer protocol version in common with this one")
+	// ErrVersion means that the two members have no protocol version in common, or that the peer's release is too old.
+	ErrVersion = errors.New("the releases of the two members do not work together")
 )
 
 // Errors of Call and SendSnapshot.

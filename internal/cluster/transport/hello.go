@@ -36,7 +36,7 @@ type hello struct {
 	versions Hello
 	urls     []string // at which the sender can be reached
 
-	// Older versions do not send the following fields.
+	// Release 0.1.0 ends here. Its hello is still decoded, so that its refusal can name the way out.
 	incarnation uint64 // random number of the sender's data directory; another one means lost data
 	known       uint64 // incarnation of the receiver that the sender knows; 0 if there is none
 	canReverse  bool   // the sender opens connections for the receiver on request
@@ -84,7 +84,7 @@ type helloReply struct {
 	member   ident.MemberID
 	versions Hello
 
-	incarnation uint64 // of the answering member; missing in answers of older versions
+	incarnation uint64 // of the answering member; missing in answers of release 0.1.0
 }
 
 // encode returns h on the wire. URLs beyond the limits are left out, and so are the newer fields if all are unset.

@@ -13,7 +13,7 @@ import (
 //
 // A member with an emptied data directory gets its old id again, because the id follows from the token and the URLs.
 // But it has lost its votes and the entries that it had acknowledged. So the first known incarnation of a member stays
-// valid, and every other one is refused (P8). 0 means unknown, because members of older versions do not send theirs.
+// valid, and every other one is refused (P8). 0 means unknown.
 type incarnations struct {
 	persist func(known map[ident.MemberID]uint64) error // stores the map durably; may be nil
 
@@ -28,10 +28,10 @@ const maxIncarnations = 1024
 func (i *incarnations) of(id ident.MemberID) uint64 { return (*i.known.Load())[id] }
 
 // check compares the incarnation of a member, the random id of its data directory, with the one seen at the
-// first contact, or stores it durably if this is the first. A different one is ErrPeerDataLost. 0, from older
-// releases, passes. If there are too many, members for which needed returns false are forgotten.
+// first contact, or stores it durably if this is the first. A different one is ErrPeerDataLost. If there are too
+// many, members for which needed returns false are forgotten.
 func (i *incarnations) check(id ident.MemberID, incarnation uint64, needed func(ident.MemberID) bool) error {
-	if incarnation == 0 || i.of(id) == incarnation {
+	if i.of(id) == incarnation {
 		return nil
 	}
 	i.adding.Lock()

@@ -13,7 +13,6 @@ type Kind uint8
 
 // KindRaft is a Raft message, in Message.Raft. The other kinds have a payload that only the sender and the receiver
 // understand: commands for the leader, commands that a leader has refused, digests of the state, and health reports.
-// Only a member with Hello.Reports may be sent KindHealth, because older releases close the connection.
 const (
 	KindRaft    Kind = 1
 	KindForward Kind = 2
@@ -94,19 +93,19 @@ type Peer struct {
 type Hello struct {
 	// MachineMin and MachineMax are the range of machine versions that the member supports.
 	MachineMin, MachineMax uint32
-	// Existing means that the member started in an existing cluster, not in a new one. Older releases never set it.
+	// Existing means that the member started in an existing cluster, not in a new one.
 	Existing bool
-	// Priority is the member's --leader-priority. Older releases never set it.
+	// Priority is the member's --leader-priority.
 	Priority int8
-	// Reports means that the member sends and accepts KindHealth. Older releases never set it.
+	// Reports means that the member accepts KindHealth. All do, but release 0.8.0 sends none to a peer without it.
 	Reports bool
-	// Restored means that a restore has made the member's data directory. Releases up to 0.5.0 never set it.
+	// Restored means that a restore has made the member's data directory.
 	Restored bool
 	// BeganEmpty means that the member has bootstrapped with an empty store, and had not seen all members when it
-	// started. One that has joined does not set it, because the leader sends its first state. Nor do releases to 0.5.0.
+	// started. One that has joined does not set it, because the leader sends its first state.
 	BeganEmpty bool
 	// Recovery is ident.Lineage.Last of the member. Members with different ones never exchange messages.
 	Recovery uint64
-	// Version is the version of the member's build, for logs. At most 64 bytes are sent.
+	// Version is the version of the member's build (P11). At most 64 bytes are sent.
 	Version string
 }

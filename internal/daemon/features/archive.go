@@ -49,7 +49,7 @@ func (s *Set) openArchiver(o *wiring.Options) error {
 		Spool: spool, SpoolBytes: spoolBytes, Recent: &s.recent, Times: core.Times(),
 		Node: n, Integrity: core.Guard(), BootID: n.Boot,
 		ObjectStore: place, Location: c.Archive, Retention: c.ArchiveKeep,
-		Keyring: o.Keys, Versions: core.Versions().Status, CallPeer: n.Transport.Call,
+		Keyring: o.Keys, CallPeer: n.Transport.Call,
 		Logger: s.logger.Named("archive"), Metrics: metrics, Clock: o.Clock,
 		Interval: o.Sizes.ArchiveInterval, FanIn: o.Sizes.ArchiveFanIn,
 	})

@@ -26,12 +26,11 @@ type History struct {
 	// Member is 0 while the member is starting. It then tells only its cluster and the newest lineage that it knows.
 	Member ID `json:"member,omitempty"`
 	// Incarnation is that of the directory. Met has those of other members by their ids, as they were at the first
-	// contact. Releases up to 0.3.0 tell neither.
+	// contact.
 	Incarnation ID        `json:"incarnation,omitempty"`
 	Met         map[ID]ID `json:"met,omitempty"`
 	Lineage
-	// NoData says that the member was admitted, but has received neither a store nor an entry. Releases up to 0.6.0 do
-	// not tell it.
+	// NoData says that the member was admitted, but has received neither a store nor an entry.
 	NoData bool `json:"noData,omitempty"`
 
 	// Partial says that the lineage has only its last recovery, as in a hello.

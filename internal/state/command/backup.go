@@ -12,7 +12,7 @@ const (
 
 	// BackupBegun tags a backup whose client will confirm it. The confirmation is the same ID with the tag BackupStored.
 	BackupBegun uint64 = 0xbac1 << 48
-	// BackupStored also tags the backups of older clients, which confirm nothing.
+	// BackupStored also tags the backups of old releases, which confirmed nothing.
 	BackupStored uint64 = 0xbac0 << 48
 )
 

@@ -38,6 +38,8 @@ var keptAdvice = map[string]string{
 	"%w. Nothing was changed: if the etcd has taken": stepOfACommand,
 
 	"--follow would have no effect, because": "the member has checked that its cluster has no data to lose",
+
+	"%w: it runs release %q": "only the log has this refusal; it states the cost, and test/stored takes that way",
 }
 
 const (

@@ -88,7 +88,7 @@ func TestFailover(t *testing.T) {
 		{title: "a follower that never notices votes after the timeout", tell: func(s *story) {
 			for i := range 4 {
 				old := s.settled()
-				s.others(old)[i%2].noticesAfter = time.Hour // as a member of an older release
+				s.others(old)[i%2].noticesAfter = time.Hour // as behind a firewall that drops packets
 				old.crash(false, "killed")
 				s.answersWithin(2*time.Second+quickly, s.others(old))
 				s.begun(old)

@@ -122,13 +122,7 @@
 {{- fail (printf "Without TLS, the cluster does not remove members by itself. Run \"holdfast member remove\" for %s-%d first, and wait until its pod is no longer ready." .Name (last $i.ready)) }}
 {{- end }}
 {{- else if and $i.replicas (gt $replicas $i.replicas) }}
-{{- if .Listed }}
-{{- range $i.pods }}
-{{- if not (contains "--peers-file=" (toJson .spec)) }}
-{{- fail (printf "%s still runs as an earlier chart made it, and cannot admit new members. Upgrade with replicas=%d first, and raise the number when all pods have restarted." .metadata.name $i.replicas) }}
-{{- end }}
-{{- end }}
-{{- else if or (ne .Values.clusterState "existing") (gt $replicas (add1 $i.replicas)) }}
+{{- if and (not .Listed) (or (ne .Values.clusterState "existing") (gt $replicas (add1 $i.replicas))) }}
 {{- fail (printf "Without TLS, the cluster does not admit members by itself. Run \"holdfast member add --learner\" for %s-%d, and then upgrade with replicas=%d and clusterState=existing." .Name $i.replicas (add1 $i.replicas)) }}
 {{- end }}
 {{- end }}

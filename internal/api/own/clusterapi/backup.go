@@ -35,14 +35,11 @@ func (c *Service) Backup(
 	}
 	ctx, cancel := context.WithCancel(stream.Context())
 	defer cancel()
-	b, err := backupsource.Open(ctx, c.host.Node, since, r.Confirms)
+	b, err := backupsource.Open(ctx, c.host.Node, since)
 	if err != nil {
 		return rpcerror.ProposalFailed(err)
 	}
 	c.host.AuditOperation(ctx, "Backup", "")
-	if !r.Confirms {
-		c.reportBackup(ctx, b.Point.Mark, "began")
-	}
 	return c.host.SendWithIdleTimeout("backup", b.Close, func(progress func()) error {
 		next := &holdfastpb.BackupResponse{Mark: b.Point.Mark, Since: int64(b.Since), Compacted: int64(b.Compacted), Reason: b.Reason, Bytes: b.Size()}
 		next.Foreign = slices.DeleteFunc(r.Earlier, b.SameCluster)
@@ -64,14 +61,14 @@ func (c *Service) ConfirmBackup(
 	if err := backupsource.Confirm(ctx, c.host.Node, r.Mark); err != nil {
 		return nil, rpcerror.ProposalFailed(err)
 	}
-	c.reportBackup(ctx, r.Mark, "stored")
+	c.reportBackup(ctx, r.Mark)
 	return &holdfastpb.ConfirmBackupResponse{}, nil
 }
 
-// reportBackup records a backup that a client has confirmed to this member, or that an older client has asked it for.
-func (c *Service) reportBackup(ctx context.Context, mark uint64, verb string) {
+// reportBackup records a backup that a client has confirmed to this member.
+func (c *Service) reportBackup(ctx context.Context, mark uint64) {
 	c.host.Record.Report(event.Event{Kind: event.Backup, Subject: backupSubject(mark),
-		What: event.Textf("%s %s a backup through %v", c.host.Stats.DescribeCaller(ctx), verb, c.host.Node.MemberID())})
+		What: event.Textf("%s stored a backup through %v", c.host.Stats.DescribeCaller(ctx), c.host.Node.MemberID())})
 }
 
 func backupSubject(mark uint64) string { return fmt.Sprintf("backup %x", mark) }

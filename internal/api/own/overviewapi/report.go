@@ -18,7 +18,7 @@ type Report struct {
 	Metrics string   // as /metrics shows them
 	Unready []string // the checks of /readyz that fail, with their reasons
 	Version string   // of Holdfast
-	Details []byte   // an encoded holdfastpb.MemberDetails; older releases send none
+	Details []byte   // an encoded holdfastpb.MemberDetails
 }
 
 // Report returns this member's Report as JSON.

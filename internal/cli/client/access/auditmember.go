@@ -39,9 +39,6 @@ func readAuditOfCluster(ctx context.Context, c *connect.Connector, period auditl
 	}
 	read := func(endpoints ...string) error {
 		_, err := auditLines(ctx, c, endpoints, request, visit)
-		if status.Code(err) == codes.InvalidArgument { // an earlier release refuses a period, before it sends a line
-			_, err = auditLines(ctx, c, endpoints, &holdfastpb.AuditRequest{Follow: follow}, visit)
-		}
 		return err
 	}
 	noFile := read(c.Spec.Endpoints...)

@@ -221,7 +221,7 @@ func (a *archiveState) print(cmd *cobra.Command) error {
 	case last > 0 && last < a.Revision:
 		s.Printf("The archive in %s lacks changes after revision %d. "+
 			"What follows can be restored from the next %s, which is written within ten minutes.\n",
-			out.Text(a.Place), last, terminal.Wording(cmd, "base backup", "base on"))
+			out.Text(a.Place), last, "base backup")
 	case a.Revision >= a.Latest:
 		s.Printf("The archive in %s %s up to revision %d.\n", out.Text(a.Place), extent, a.Revision)
 	default:

@@ -27,7 +27,6 @@ import (
 	"holdfast/internal/lib/crypt"
 	"holdfast/internal/lib/shell"
 	"holdfast/internal/lib/writeback"
-	"holdfast/internal/state/command"
 )
 
 type backupOptions struct {
@@ -176,7 +175,7 @@ func takeBackup(ctx context.Context, c *connect.Connector, cmd *cobra.Command, p
 	progress.End()
 	unmounted := missingMount(path, wantedMounts, presentMounts)
 	if first && unmounted == "" { // before the backup gets its name, because after a kill the next run would not be the first
-		if err := noteEarlierBackups(ctx, c, cmd, client, path, r.first.Mark); err != nil {
+		if err := noteEarlierBackups(ctx, c, cmd, client, path); err != nil {
 			return err
 		}
 	}
@@ -204,9 +203,6 @@ func takeBackup(ctx context.Context, c *connect.Connector, cmd *cobra.Command, p
 	} else if err := confirm(ctx, c, client, file.BackupID); err != nil {
 		cmdline.Warn(cmd, "the backup is complete, but the cluster could not record it, so \"status\" shows an earlier one: %v.", connect.PlainError(ctx, err))
 	}
-	if o.keep > 0 && file.BackupID&command.BackupTag != command.BackupBegun {
-		cmdline.Warn(cmd, "the member runs an older release, so --keep tells clusters apart only by their ids. All clusters with default settings share one.")
-	}
 	older := retention{dir: dir, path: path, written: file.Header, unknown: r.first.Foreign}
 	older.warnOfOtherHistory(cmd)
 	var removed []string
@@ -224,12 +220,9 @@ func takeBackup(ctx context.Context, c *connect.Connector, cmd *cobra.Command, p
 	return errors.Join(err, pruneErr, output.Result(cmd, result, "%s", text))
 }
 
-// confirm tells the cluster that the backup with a mark is stored, unless an older member has counted it already.
-// During an upgrade only some members know the request, so it tries as often as there are endpoints.
+// confirm tells the cluster that the backup with a mark is stored. The request can be repeated, so it tries as often
+// as there are endpoints.
 func confirm(ctx context.Context, c *connect.Connector, client *clientv3.Client, mark uint64) (err error) {
-	if mark&command.BackupTag != command.BackupBegun {
-		return nil
-	}
 	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 	defer cancel()
 	for range c.Spec.Endpoints {

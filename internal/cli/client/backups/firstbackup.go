@@ -14,7 +14,6 @@ import (
 	"holdfast/internal/cli/connect"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/directory"
-	"holdfast/internal/state/command"
 )
 
 // A mount point without its disk looks like any empty directory. Only the cluster knows that there were backups before.
@@ -28,18 +27,16 @@ const (
 	mountAdvice = "If earlier backups belong there, check that their disk is mounted."
 )
 
-// noteEarlierBackups is called during the first backup in the directory at path, which has the given mark. It creates
-// the file CHECK-MOUNT if the cluster was backed up before. If the cluster cannot tell, only this run warns.
+// noteEarlierBackups is called during the first backup in the directory at path. It creates the
+// file CHECK-MOUNT if the cluster was backed up before. If the cluster cannot tell, only this run warns.
 func noteEarlierBackups(
-	ctx context.Context, c *connect.Connector, cmd *cobra.Command, client *clientv3.Client, path string, mark uint64,
+	ctx context.Context, c *connect.Connector, cmd *cobra.Command, client *clientv3.Client, path string,
 ) error {
 	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 	defer cancel()
 	overview, err := holdfastpb.NewOverviewClient(client.ActiveConnection()).Get(ctx, &holdfastpb.OverviewRequest{})
-	// A member of an older release has counted this backup already, so its answer tells nothing about earlier ones.
-	counted := mark&command.BackupTag != command.BackupBegun
 	switch {
-	case err != nil || counted:
+	case err != nil:
 		cmdline.Warn(cmd, "%s had no backups. %s", path, mountAdvice)
 	case overview.BackupRevision > 0:
 		file := filepath.Join(path, checkMountName)

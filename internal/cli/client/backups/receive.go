@@ -30,22 +30,13 @@ type backupReceiver struct {
 // receive streams a backup into a new file. It asks for the changes after the backup since, or for everything if since
 // is nil. The server may send everything anyway, and then gives a reason.
 func (r *backupReceiver) receive(ctx context.Context, client *clientv3.Client, since *backup.File) error {
-	request := &holdfastpb.BackupRequest{Confirms: true}
+	request := &holdfastpb.BackupRequest{Confirms: true} // without it, a member of 0.8.0 counts the backup at once
 	for _, chain := range r.dir.Chains() {
 		request.Earlier = append(request.Earlier, chain.Newest().BackupID)
 	}
 	if since != nil {
 		request.Mark, request.Revision = since.BackupID, int64(since.Revision)
 	}
-	err := r.stream(ctx, client, request)
-	if status.Code(err) == codes.InvalidArgument && r.first == nil { // an earlier release refuses the fields that it does not know
-		return r.stream(ctx, client, &holdfastpb.BackupRequest{Mark: request.Mark, Revision: request.Revision})
-	}
-	return err
-}
-
-// stream sends one request, and writes its responses into the file.
-func (r *backupReceiver) stream(ctx context.Context, client *clientv3.Client, request *holdfastpb.BackupRequest) error {
 	call, cancel := context.WithCancel(ctx)
 	defer cancel()
 	stream, err := holdfastpb.NewClusterClient(client.ActiveConnection()).Backup(call, request)

@@ -86,9 +86,7 @@ func topOfPeriod(cmd *cobra.Command, f *connect.Program, since, until string, r 
 		return err
 	}
 	return c.WithExtension(cmd, func(ctx context.Context, client *clientv3.Client) error {
-		load, err := connect.FromNewRelease(ctx, c, func() (*holdfastpb.LoadResponse, error) {
-			return holdfastpb.NewBrowseClient(client.ActiveConnection()).Load(ctx, r)
-		})
+		load, err := holdfastpb.NewBrowseClient(client.ActiveConnection()).Load(ctx, r)
 		if err != nil {
 			return err
 		}

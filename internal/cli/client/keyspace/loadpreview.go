@@ -77,7 +77,7 @@ func (l *loading) report(result output.Object, advice, format string, args ...an
 // countKeys returns a number of keys in words. A pipe gets the released "1 keys" from a plain load of a file.
 func (l *loading) countKeys(n int) string {
 	if l.isPlain() {
-		return terminal.Count(l.cmd, n, "key")
+		return terminal.Wording(l.cmd, shell.Count(n, "key"), fmt.Sprintf("%d keys", n))
 	}
 	return shell.Count(n, "key")
 }
@@ -96,8 +96,7 @@ func (l *loading) describeKept(p *loadPlan) string {
 	case l.form == fromFolder:
 		return fmt.Sprintf(" Keys that have no file and stay: %d.", p.kept)
 	}
-	return fmt.Sprintf(terminal.Wording(l.cmd, " Keys that are not in the file and stay: %d.",
-		" %d keys that are not in the file stay."), p.kept)
+	return fmt.Sprintf(" Keys that are not in the file and stay: %d.", p.kept)
 }
 
 func (c *change) verb() string {

@@ -445,7 +445,7 @@ func (u *undeletion) preview(ctx context.Context) (anyToWrite bool, err error) {
 	case chosen == 0:
 		s.Printf("There is nothing to write.\n")
 	default:
-		s.Printf(terminal.Wording(u.cmd, "Keys to write or delete: %d.\n", "%d keys are to be written or deleted.\n"), chosen)
+		s.Printf("Keys to write or delete: %d.\n", chosen)
 	}
 	return chosen > 0, s.Err
 }

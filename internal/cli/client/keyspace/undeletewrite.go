@@ -9,6 +9,7 @@ import (
 	"holdfast/internal/cli/connect"
 	"holdfast/internal/cli/output"
 	"holdfast/internal/cli/terminal"
+	"holdfast/internal/lib/shell"
 )
 
 // write restores the keys that the preview has chosen, in transactions of limited size, and prints the command that
@@ -33,14 +34,13 @@ func (u *undeletion) write(ctx context.Context) error {
 	}
 	s := &terminal.Writer{Out: output.Prose(u.cmd)}
 	if w.conflicts > 0 {
-		s.Printf(terminal.Wording(u.cmd, "Keys skipped, because somebody else changed them meanwhile: %d.\n",
-			"%d keys were changed by somebody else meanwhile, and stay as they are.\n"), w.conflicts)
+		s.Printf("Keys skipped, because somebody else changed them meanwhile: %d.\n", w.conflicts)
 	}
 	if w.unknown > 0 {
-		s.Printf("The last write had no answer. Its %s may have been written, and no command undoes that.\n", terminal.Count(u.cmd, w.unknown, "key"))
+		s.Printf("The last write had no answer. Its %s may have been written, and no command undoes that.\n", shell.Count(w.unknown, "key"))
 	}
 	if w.written > 0 {
-		s.Printf(terminal.Wording(u.cmd, "Keys written or deleted: %d.", "%d keys were written or deleted.")+" To take it back:\n%s\n", w.written, u.undoCommand(w.revisions))
+		s.Printf("Keys written or deleted: %d. To take it back:\n%s\n", w.written, u.undoCommand(w.revisions))
 	}
 	if s.Err == nil { // also after a failure, because some keys may have been written
 		s.Err = u.printJSON(&w)

@@ -28,7 +28,6 @@ import (
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/shell"
 	"holdfast/internal/lib/throttle"
-	"holdfast/internal/state/command"
 )
 
 func memberRolesCommand(f *connect.Program) *cobra.Command {
@@ -167,7 +166,7 @@ func (r *roleChange) checkVotersAlone(
 
 // votersServeAlone reports whether a majority of the voters has applied the configuration that has only them. The
 // leader's word is not enough: a voter that has not learned of the end of a joint configuration still waits for the
-// votes of the outgoing half. Members of releases up to 0.6.0 tell no configuration, and are only counted.
+// votes of the outgoing half.
 func votersServeAlone(members []*holdfastpb.Member, reports []*holdfastpb.MemberReport) bool {
 	var ids []uint64
 	for _, m := range members {
@@ -180,7 +179,7 @@ func votersServeAlone(members []*holdfastpb.Member, reports []*holdfastpb.Member
 	for _, report := range reports {
 		d := report.GetDetails()
 		applied := len(d.GetOutgoingVoters()) == 0 && slices.Equal(slices.Sorted(slices.Values(d.GetVoters())), ids)
-		if older := d != nil && len(d.Voters) == 0; applied || older {
+		if applied {
 			id := ident.MemberID(report.GetMember().GetId())
 			views = append(views, quorum.View{Member: id, Voters: quorum.VotersOf(ids, nil)})
 		}
@@ -269,10 +268,6 @@ func (r *roleChange) change(
 	ctx, cancel := context.WithTimeout(ctx, r.connector.Timeout)
 	defer cancel()
 	_, err := holdfastpb.NewClusterClient(client.ActiveConnection()).Change(ctx, &holdfastpb.ChangeRequest{Steps: steps})
-	// The steps are valid, so this answer is from an earlier release. Another endpoint may have listed the roles.
-	if status.Convert(err).Message() == command.ErrMemberChange.Error() {
-		return cmdline.WithExitCode(cmdline.ExitFailed, errNoRoles)
-	}
 	if err != nil {
 		return rpctypes.Error(err)
 	}

@@ -23,7 +23,7 @@ func TestVotersLeaveOutLearner(t *testing.T) {
 func TestVotersServeAlone(t *testing.T) {
 	members := []*holdfastpb.Member{{Id: 1, IsLearner: true}, {Id: 4}, {Id: 3}, {Id: 2}}
 	type details = holdfastpb.MemberDetails
-	done, older := &details{Voters: []uint64{2, 3, 4}}, &details{}
+	done := &details{Voters: []uint64{2, 3, 4}}
 	before := &details{Voters: []uint64{1, 2, 3, 4}}
 	joint := &details{Voters: done.Voters, OutgoingVoters: before.Voters}
 	for name, c := range map[string]struct {
@@ -35,7 +35,6 @@ func TestVotersServeAlone(t *testing.T) {
 		"only the former leader":    {[4]*details{done, joint, joint, joint}, false},
 		"one of the voters":         {[4]*details{done, done, joint, nil}, false},
 		"the others are far behind": {[4]*details{done, done, before, before}, false},
-		"older releases":            {[4]*details{older, older, older, nil}, true},
 	} {
 		var reports []*holdfastpb.MemberReport
 		for i, d := range c.reported {

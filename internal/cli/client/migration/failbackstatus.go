@@ -6,9 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/spf13/cobra"
-
-	"holdfast/internal/cli/terminal"
 	"holdfast/internal/feature/migrate/failback"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/shell"
@@ -20,12 +17,12 @@ const keepReadyTimeout = 10 * time.Second
 // printFailbackStatus prints whether the writes can still move back to the etcd from which this cluster took over, and
 // how to keep that possible. b.Open says that this cluster still has every change after b.Revision, the etcd's
 // revision. connFlags are the connection flags of this cluster.
-func printFailbackStatus(cmd *cobra.Command, w io.Writer, b *holdfastpb.FollowWayBack, connFlags []string) {
+func printFailbackStatus(w io.Writer, b *holdfastpb.FollowWayBack, connFlags []string) {
 	if b == nil {
 		return
 	}
 	ago := time.Duration(b.KeptNanosecondsAgo)
-	fmt.Fprint(w, terminal.Wording(cmd, "The failback path ", "The way back "))
+	fmt.Fprint(w, "The failback path ")
 	switch {
 	case !b.Open && b.Compacted <= b.Revision:
 		fmt.Fprintf(w, "to the etcd %x is closed: its history differs from that of this cluster after revision %d. "+

@@ -17,7 +17,6 @@ import (
 
 	"holdfast/internal/cli/cmdline"
 	"holdfast/internal/cli/connect"
-	"holdfast/internal/cli/terminal"
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/shell"
 )
@@ -48,11 +47,11 @@ If the source is lost, --source-is-lost takes over without it. Writes that have 
 		func(ctx context.Context, c holdfastpb.FollowClient, w io.Writer) (proto.Message, error) {
 			r, err := c.CutOver(ctx, &holdfastpb.FollowCutOverRequest{MaxHoldNanoseconds: int64(hold), Force: force, SourceIsLost: lost})
 			if err == nil {
-				printCutOver(cmd, w, r, lost, time.Now())
+				printCutOver(w, r, time.Now())
 			}
 			if err == nil && !lost {
 				if s, err := c.State(ctx, &holdfastpb.FollowStateRequest{}); err == nil {
-					printFailbackStatus(cmd, w, s.WayBack, f.Globals.ConnectionFlags(cmd))
+					printFailbackStatus(w, s.WayBack, f.Globals.ConnectionFlags(cmd))
 				}
 			}
 			return r, err
@@ -74,7 +73,7 @@ If the source is lost, --source-is-lost takes over without it. Writes that have 
 				r, err := c.State(ctx, &holdfastpb.FollowStateRequest{})
 				if err == nil {
 					printFollowState(cmd, w, r, time.Now())
-					printFailbackStatus(cmd, w, r.WayBack, f.Globals.ConnectionFlags(cmd))
+					printFailbackStatus(w, r.WayBack, f.Globals.ConnectionFlags(cmd))
 				}
 				if r.GetState() == "broken" {
 					err = errors.New("the state is broken")
@@ -111,8 +110,7 @@ cluster has taken over.`,
 				r, err := c.Unfence(ctx, &holdfastpb.FollowUnfenceRequest{})
 				if err == nil {
 					fmt.Fprint(w, "No attempt of this cluster stops the writes of the source. ")
-					fmt.Fprintf(w, terminal.Wording(cmd, "Fences lowered: %d.\n", "%d fences were lowered.\n"),
-						len(r.Lowered))
+					fmt.Fprintf(w, "Fences lowered: %d.\n", len(r.Lowered))
 				}
 				return r, err
 			}),
@@ -175,14 +173,13 @@ func followAction(f *connect.Program, name, short, long string, ask func(context
 }
 
 // printCutOver prints the result of a cut-over, in which this cluster takes over the writes from the one that
-// it has followed, and what may be missing if that source was lost. lost is --source-is-lost, which a leader
-// of an earlier release does not echo.
-func printCutOver(cmd *cobra.Command, w io.Writer, r *holdfastpb.FollowCutOverResponse, lost bool, now time.Time) {
+// it has followed, and what may be missing if that source was lost.
+func printCutOver(w io.Writer, r *holdfastpb.FollowCutOverResponse, now time.Time) {
 	if r.Proof != nil {
 		fmt.Fprintf(w, "The keys were compared, and are equal at revision %d.\n", r.Proof.Revision)
 	}
 	switch {
-	case r.SourceWasLost || lost && !r.Already:
+	case r.SourceWasLost:
 		fmt.Fprintf(w, "This cluster accepts writes. It had revision %d of the source. Every later revision is lost.\n", r.FinalRevision)
 	case r.Already:
 		fmt.Fprintf(w, "This cluster accepts writes. It had taken over already. The last revision of the source is %d.\n", r.FinalRevision)
@@ -198,9 +195,9 @@ func printCutOver(cmd *cobra.Command, w io.Writer, r *holdfastpb.FollowCutOverRe
 		if r.Latest > r.FinalRevision {
 			missing, verb := r.Latest-r.FinalRevision, "are"
 			if missing == 1 {
-				verb = terminal.Wording(cmd, "is", "are")
+				verb = "is"
 			}
-			fmt.Fprintf(w, ": at least %s %s lost", terminal.Count(cmd, missing, "revision"), verb)
+			fmt.Fprintf(w, ": at least %s %s lost", shell.Count(missing, "revision"), verb)
 		}
 		fmt.Fprintln(w, ". What it accepted after that cannot be known.")
 	}
@@ -265,7 +262,7 @@ func printFollowState(cmd *cobra.Command, w io.Writer, r *holdfastpb.FollowState
 		}
 	default:
 		fmt.Fprintf(w, "This cluster follows the cluster %x (%s). It is at revision %d, %s (%v) behind.\n",
-			r.Source, strings.Join(r.Endpoints, ", "), r.Header.Revision, terminal.Count(cmd, r.Behind, "revision"),
+			r.Source, strings.Join(r.Endpoints, ", "), r.Header.Revision, shell.Count(r.Behind, "revision"),
 			time.Duration(r.LagNanoseconds).Round(time.Millisecond))
 	}
 	if r.Attempt != 0 { // the id of a cut-over in progress

@@ -15,7 +15,6 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"holdfast/internal/cli/connect"
-	"holdfast/internal/cli/terminal"
 	"holdfast/internal/lib/shell"
 )
 
@@ -44,16 +43,16 @@ func (r *verifyReport) print(cmd *cobra.Command) error {
 		fmt.Fprintf(&b, "%s %s: %s\n", d.Kind, shell.Text(d.Name), shell.Text(d.What))
 	}
 	if more := r.Total - len(r.Differences); more > 0 {
-		fmt.Fprintf(&b, "and %s more\n", terminal.Count(cmd, more, "difference"))
+		fmt.Fprintf(&b, "and %s more\n", shell.Count(more, "difference"))
 	}
 	for _, line := range r.NotCompared {
 		fmt.Fprintf(&b, "Not compared: %s\n", line)
 	}
 	switch {
 	case r.Equal && r.Hash != "":
-		fmt.Fprintf(&b, "Both clusters hold the same at revision %d: %s, hash %s.\n", r.Revision, terminal.Count(cmd, r.Keys, "key"), r.Hash)
+		fmt.Fprintf(&b, "Both clusters hold the same at revision %d: %s, hash %s.\n", r.Revision, shell.Count(r.Keys, "key"), r.Hash)
 	case r.Equal:
-		fmt.Fprintf(&b, "Both clusters hold the same at revision %d: %s, compared one by one.\n", r.Revision, terminal.Count(cmd, r.Keys, "key"))
+		fmt.Fprintf(&b, "Both clusters hold the same at revision %d: %s, compared one by one.\n", r.Revision, shell.Count(r.Keys, "key"))
 	}
 	if r.Latest[0] != r.Latest[1] {
 		fmt.Fprintf(&b, "This cluster is at revision %d, the other at %d.\n", r.Latest[0], r.Latest[1])

@@ -182,8 +182,8 @@ func (e *Endpoint) Active(id ident.MemberID) (since time.Time, ok bool) {
 	return time.Time{}, e.Net.Mu.Ends[id] != nil && !e.Net.Mu.Cut[[2]ident.MemberID{e.ID, id}] && !e.Net.Mu.Cut[[2]ident.MemberID{id, e.ID}]
 }
 
-// Hello reports that nothing is known about the other member.
-func (e *Endpoint) Hello(ident.MemberID) (transport.Hello, bool) { return transport.Hello{}, false }
+// Hello reports that the other member is known, and has told no versions or settings.
+func (e *Endpoint) Hello(ident.MemberID) (transport.Hello, bool) { return transport.Hello{}, true }
 
 // Cut separates one member from all others, in both directions.
 func (n *Network) Cut(id ident.MemberID) {

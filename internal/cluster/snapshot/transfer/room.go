@@ -31,18 +31,14 @@ const (
 	placeholderShare = 32
 )
 
-// announceSize adds the size of the sender's store on its disk to a MsgSnap. Neither raft nor a release up to 0.7.0
-// reads this field of such a message.
+// announceSize adds the size of the sender's store on its disk to a MsgSnap. Raft does not read this field of such a
+// message.
 func announceSize(m *raftpb.Message, bytes uint64) { m.RejectHint = new(bytes) }
 
-// size returns how much disk space the snapshot takes. Releases up to 0.7.0 tell only a size that ignores compression,
-// and exact is false for that. The caller holds the lock of in.
-func (in *Incoming) size() (bytes int64, exact bool) {
+// size returns how much disk space the snapshot takes.
+func (in *Incoming) size() int64 {
 	const most = 1 << 60 // keeps the arithmetic in range
-	if in.Message.RejectHint != nil {
-		return int64(min(in.Message.GetRejectHint(), most)), true
-	}
-	return int64(min(in.mu.builder.Header().Bytes, most)), false
+	return int64(min(in.Message.GetRejectHint(), most))
 }
 
 // Shortage describes the last snapshot that the member needed and had no room for. It wraps snapshot.ErrNoRoom.
@@ -142,7 +138,7 @@ func (in *Incoming) checkRoom(ranOut bool) error {
 	if err != nil { // the file system does not tell its free space
 		return nil
 	}
-	size, exact := in.size()
+	size := in.size()
 	free := int64(usage.AvailBytes + in.mu.builder.DiskBytes())
 	slack := free - int64(in.keepFree) - size
 
@@ -154,19 +150,15 @@ func (in *Incoming) checkRoom(ranOut bool) error {
 	retrySlack := r.failed.slack + max(int64(r.c.Reserve/retryShare), leastRetryBytes)
 	r.failed.Unlock()
 
-	// An operator waits for a repair in place, and an inexact size may be far too high. Both are worth an attempt.
+	// An operator waits for a repair in place, so that is worth an attempt.
 	inPlace := in.refetch != nil && in.refetch.purpose == toRepairInPlace
 	var missing int64
 	switch {
 	case inPlace && !ranOut:
-	case hasFailed && !exact:
-		missing = retrySlack - slack
 	case hasFailed:
 		missing = max(retrySlack, 0) - slack
-	case exact:
-		missing = -slack
 	default:
-		missing = int64(in.keepFree) - free
+		missing = -slack
 	}
 	if missing <= 0 {
 		r.shortage.Store(nil)
@@ -179,8 +171,7 @@ func (in *Incoming) checkRoom(ranOut bool) error {
 		Offer: in.Message, At: now, Size: size, Missing: missing + borrowed,
 		Removed: r.c.Stores.removedBytes(), commit: r.c.Raft().Commit,
 	}
-	// Nothing is given up for a mere attempt, so here an inexact size counts in full.
-	s.FitsInPlace = r.c.KeyBytes() >= max(missing, -slack) && free >= int64(r.c.Reserve/placeholderShare)
+	s.FitsInPlace = r.c.KeyBytes() >= missing && free >= int64(r.c.Reserve/placeholderShare)
 	if r.c.Keyless() && r.c.Stores.retired.Load() > 0 && !ranOut {
 		return errOldStoreStays
 	}

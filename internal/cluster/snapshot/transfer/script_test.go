@@ -254,6 +254,7 @@ func (s *scene) offer(c script.Command) {
 	}
 	sink, err := s.receiver.Accept(1, &raftpb.Message{
 		Type: raftpb.MsgSnap.Enum(), From: new(uint64(1)), To: new(uint64(2)), Term: new(uint64(c.Int("term"))),
+		RejectHint: new(uint64(4500)), // the size; see announceSize
 		Snapshot: &raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{
 			Index: new(uint64(cmp.Or(c.Int("index"), 1))), Term: new(uint64(1)), ConfState: s.source.ConfState(),
 		}},

@@ -251,7 +251,7 @@ func (s *Sender) AnswerFetch(from ident.MemberID, request []byte) ([]byte, error
 
 // askPieces asks the receiver of a snapshot which parts of it (pieces) after a
 // key it has kept from an interrupted transfer, so that they need not be sent
-// again. A receiver that refuses the call, as an older release does, has none.
+// again. A receiver that refuses the call has none.
 func (s *Sender) askPieces(to ident.MemberID, id uint64, after []byte) ([]snapshot.Piece, error) {
 	request := append(binary.BigEndian.AppendUint64([]byte{callPiecesVersion}, id), after...)
 	var err error

@@ -57,7 +57,7 @@ func (f *facts) checkSilence(r *findingList) {
 	for _, m := range f.members {
 		// The failure of a shared URL does not say why this member is silent, so the other members' word comes first.
 		failed, own := f.attempt(m)
-		explained := m.hearsay.reported && !m.hearsay.older
+		explained := m.hearsay.reported
 		switch {
 		case m.responded() || own:
 		case len(m.clientURLs) == 0 && !m.runs():
@@ -76,7 +76,7 @@ func (f *facts) checkSilence(r *findingList) {
 func (f *facts) addUnreachable(r *findingList, p *probe) {
 	behind, reason := f.behind[p], ""
 	// A starting member opens its client port only when it has caught up.
-	if h := behind.hearsay; h.connected && !h.older && h.cause != "" {
+	if h := behind.hearsay; h.connected && h.cause != "" {
 		reason = behind.label() + " runs, but " + h.cause
 	}
 	silent := len(p.triedFor) == 0

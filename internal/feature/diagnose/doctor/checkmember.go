@@ -127,7 +127,7 @@ func (f *facts) checkMetrics(r *findingList, m *member) {
 	for _, id := range told.failing {
 		r.add(id, m, reportedReason, m.details.GetReasons()[id])
 	}
-	if !m.observer { // up to 0.7.0 it counts each return of its link as a change
+	if !m.observer { // the voters report the same changes
 		f.checkLeaderChanges(r, m)
 	}
 	if told.pending.above(int64(f.limits.Pending)) {

@@ -14,23 +14,22 @@ import (
 	"holdfast/internal/lib/shell"
 )
 
-// liveBytes returns what the member's quota counts. etcd and Holdfast's earlier releases report it as the size in use.
+// liveBytes returns what the member's quota counts. etcd reports it as the size in use.
 func (s *state) liveBytes() int64 {
 	return s.metrics.liveBytes.or((*pb.StatusResponse)(s.status).GetDbSizeInUse())
 }
 
-// space returns the member's verdict about its space. etcd and releases up to 0.6.0 report none, so the same rule is
-// applied to the facts that they do report. ownAlarm says that NOSPACE is raised for the member.
+// space returns the member's verdict about its space. etcd reports none, so the same rule is applied to the facts
+// that it does report. ownAlarm says that NOSPACE is raised for the member.
 func (s *state) space(ownAlarm bool) space.Verdict {
 	told := &s.metrics
-	noInodes, logBlocked := filesLacking(s.status)
 	v := space.Decide(&space.Facts{
 		Disk: &space.Disk{
 			Known: told.freeBytes.known, Free: told.freeBytes.value, Reserve: told.reserve.or(0),
-			NoInodes: noInodes, WasFull: ownAlarm, Deletion: told.setAside.or(0), Counted: true, Covered: true,
+			WasFull: ownAlarm, Deletion: told.setAside.or(0), Counted: true, Covered: true,
 			MergeRoom: told.mergeRoom.or(0), HadMergeRoom: true,
 		},
-		LogBlocked: logBlocked, Alarmed: ownAlarm, OwnAlarm: ownAlarm,
+		Alarmed: ownAlarm, OwnAlarm: ownAlarm,
 		Quota: (*pb.StatusResponse)(s.status).GetDbSizeQuota(), Live: s.liveBytes(),
 	})
 	if told.uncovered.known {
@@ -143,7 +142,7 @@ func (f *facts) shortOfSpace(m *member) bool {
 	return alarmed || m.metrics.diskLeft.below(forecast.Horizon) || f.shortOfQuota(m)
 }
 
-// askGrowth asks which keys grow, if a member is short of space. etcd and older releases cannot tell.
+// askGrowth asks which keys grow, if a member is short of space. etcd cannot tell.
 func (f *facts) askGrowth(ctx context.Context, o *Options) {
 	members := f.askable()
 	if len(members) == 0 || !slices.ContainsFunc(f.responding(), f.shortOfSpace) {

@@ -30,7 +30,7 @@ There, a finding about one member has that member's id in ` + "`member`" + `, an
 
 The doctor does not replace monitoring: it sees one moment, and the members' latencies
 in the last five minutes. Leader changes count for two hours, and gaps in the archive for a day. etcd
-and releases up to 0.4.0 count these events since their start. A leader that a member has lost and found again is no
+counts these events since its start. A leader that a member has lost and found again is no
 change. A slow round trip counts only if two probes in a row have it.
 In a running cluster it checks the size of values in the first %d MiB, in
 key order. In a data directory it checks all values. The doctor also checks etcd clusters, except for

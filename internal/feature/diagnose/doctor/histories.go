@@ -37,28 +37,14 @@ func (m *member) history() ident.History {
 }
 
 // relate returns how the history of m relates to that of other. Both have responded.
-//
-// Release 0.6.0 tells only the number of its recoveries, so the result for it is the most likely one.
 func (m *member) relate(other *member) ident.Relation {
-	own, theirs := m.recoveries(), other.recoveries()
 	switch {
 	case m.tellsHistory() && other.tellsHistory() || m.clusterID() != other.clusterID():
 		return ident.Relate(m.history(), other.history())
-	case own == 0 && theirs > 0:
-		return ident.Replaced
-	case own > 0 && theirs == 0:
-		return ident.Replaces
-	case own != theirs:
+	case m.recoveries() != other.recoveries():
 		return ident.Unknown
-	case own > 0 && m.servesWithout(other) && other.servesWithout(m):
-		return ident.Foreign
 	}
-	return ident.Same
-}
-
-// servesWithout reports whether m has a quorum in a cluster of which other is no member.
-func (m *member) servesWithout(other *member) bool {
-	return m.overview != nil && m.hasQuorum() && reportIn(m.overview, other.id) == nil
+	return ident.Same // members of etcd, or those without a report
 }
 
 // having returns those of the members to whose history that of m has the relation.
@@ -68,13 +54,7 @@ func (m *member) having(relation ident.Relation, members []*member) []*member {
 
 // replacedAmong reports whether one of the members has a history that a recovery has made from m's.
 func (m *member) replacedAmong(members []*member) bool {
-	// A restore begins at no recoveries again. So a guess is wrong if m's side was restored, and has not given way.
-	holdsOut := slices.ContainsFunc(m.having(ident.Same, members), func(own *member) bool {
-		return own.wasRestored() && own.metrics.foreign != nil
-	})
-	return slices.ContainsFunc(m.having(ident.Replaced, members), func(by *member) bool {
-		return m.tellsHistory() && by.tellsHistory() || !holdsOut
-	})
+	return len(m.having(ident.Replaced, members)) > 0
 }
 
 // checkHistories reports members that a recovery has separated.

@@ -32,21 +32,15 @@ func TestVerdictFollowsRelation(t *testing.T) {
 		return s
 	}
 	at := func(i int, recoveries ...uint64) sites { return newSites().recoverAt(i).withHistory(10, recoveries...) }
-	counted := func(s sites) sites { // as release 0.6.0 reports it
-		s.Members[0].Details.History = nil
-		return s
-	}
 	for name, x := range map[string]struct {
 		one, other sites
 		want       string
 	}{
 		"the old site":                {mainSite().withHistory(10), at(3, 7), "old-site-runs"},
-		"an old site of 0.6.0":        {mainSite(), at(3, 7), "old-site-runs"},
 		"a site that began anew":      {mainSite().withHistory(20), at(3, 7), "foreign-peer"},
 		"a second recovery":           {at(1, 7), at(3, 7, 8), "old-site-runs"},
 		"two recoveries":              {at(1, 6), at(3, 7), "two-recoveries"},
 		"an independent, shorter one": {at(1, 6), at(3, 7, 8), "two-recoveries"},
-		"the same of 0.6.0":           {counted(at(1, 6)), counted(at(3, 7, 8)), "two-recoveries"},
 	} {
 		for _, f := range []*facts{factsOfSides(x.one, x.other), factsOfSides(x.other, x.one)} {
 			if v := summarize(f).Verdict; v.Finding != x.want || !strings.Contains(v.Sentence, "m4") {

@@ -18,7 +18,7 @@ func (m *member) keys() *holdfastpb.MemberKeys {
 	if !m.responded() {
 		return nil
 	}
-	return cmp.Or(m.details.GetKeys(), &holdfastpb.MemberKeys{}) // an older release has no keys
+	return cmp.Or(m.details.GetKeys(), &holdfastpb.MemberKeys{}) // a member without a report has no keys
 }
 
 func hasKey(m *member) bool { return m.keys().GetGiven() }

@@ -64,13 +64,13 @@ func TestEndpointsHaveNames(t *testing.T) {
 func TestSilentMemberHasReason(t *testing.T) {
 	const starting = "this member is still starting: receiving a snapshot"
 	for _, x := range []struct {
-		connected, older bool
-		reason           string
-	}{{true, false, " The reason: m3 runs, but " + starting + "."}, {true, true, ""}, {false, false, ""}} {
+		connected bool
+		reason    string
+	}{{true, " The reason: m3 runs, but " + starting + "."}, {false, ""}} {
 		c := model{{id: 1, running: true}, {id: 2, running: true}, {id: 3}}
 		o := c.overview(c[0])
 		silent := o.Members[2]
-		silent.Connected, silent.Older, silent.Error = x.connected, x.older, starting
+		silent.Connected, silent.Error = x.connected, starting
 		url := silent.Member.ClientUrls[0]
 		asked := &probe{address: address{endpoint: url}, err: errors.New("refused")}
 		f := &facts{limits: DefaultLimits(), cluster: assemble([]*probe{asked}, o)}

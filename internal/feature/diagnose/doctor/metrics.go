@@ -95,7 +95,7 @@ func (all samples) duration(name string, label ...string) maybe[time.Duration] {
 
 func seconds(n float64) time.Duration { return time.Duration(n * float64(time.Second)) }
 
-// latency prefers the gauges whose names begin with recent, which cover the last minutes. etcd and older releases have
+// latency prefers the gauges whose names begin with recent, which cover the last minutes. etcd has
 // only the histogram, which counts since the start.
 func (all samples) latency(recent, histogram string, label ...string) latency {
 	p99, count := all.quantile(0.99, histogram, label...)
@@ -105,7 +105,7 @@ func (all samples) latency(recent, histogram string, label ...string) latency {
 	return latency{seconds(p99), int(count)}
 }
 
-// events prefers the gauge recent. etcd and older releases have at most the counter total.
+// events prefers the gauge recent. etcd has at most the counter total.
 func (all samples) events(recent, total string) eventCount {
 	e := eventCount{all.integer(recent), all.duration(recent + "_window_seconds")}
 	if total == "" {

@@ -138,7 +138,7 @@ func TestUpgradeUnfinished(t *testing.T) {
 	}
 }
 
-// Many tokens are one finding, however many members report them. etcd and older releases lack the metric.
+// Many tokens are one finding, however many members report them. etcd lacks the metric.
 func TestManyTokens(t *testing.T) {
 	t.Parallel()
 	absent(t, findingsFor("", "holdfast_simple_tokens 50000\n"), "many-tokens")

@@ -190,7 +190,7 @@ func probesOf(endpoints []string) (probes []*probe) {
 }
 
 // observe fills p with what one endpoint tells. After the connection and /metrics it asks for the overview, Holdfast's single
-// call for the state of all members. Without one, as from etcd or an older release, it uses etcd's API. It starts without a
+// call for the state of all members. Without one, as from etcd, it uses etcd's API. It starts without a
 // login, because a login needs a quorum and the doctor must work without one.
 func (p *probe) observe(ctx context.Context, o *Options, config clientv3.Config) {
 	if !p.connect(ctx, o, config.TLS) {
@@ -394,7 +394,7 @@ func (p *probe) queryReady(ctx context.Context, o *Options, c *tls.Config) {
 	p.readiness = readReadiness(failed)
 }
 
-// queryOverview asks for the member's overview as the client's user. If there is none, as with etcd, an older release or a
+// queryOverview asks for the member's overview as the client's user. If there is none, as with etcd or a
 // user who is refused, the caller asks through etcd's API and reports those failures.
 func (p *probe) queryOverview(ctx context.Context, o *Options) {
 	ctx, cancel := context.WithTimeout(ctx, o.overviewTimeout())

@@ -13,7 +13,7 @@ import (
 	"holdfast/internal/lib/tlsconf"
 )
 
-// maybe is a value that a member may not have told. etcd and older releases lack many metrics, and some appear only
+// maybe is a value that a member may not have told. etcd lacks many metrics, and some appear only
 // while their feature is in use. The zero value is unknown.
 type maybe[T cmp.Ordered] struct {
 	value T

@@ -54,7 +54,6 @@ type traits struct {
 	observer bool
 	unready  bool
 	starting bool // it does not run in the model, but is connected to the members of its side
-	older    bool // so is one of a release without reports
 	refuses  bool // it shows the client only its metrics
 }
 
@@ -75,7 +74,7 @@ func randomWorld(seed uint64) *world {
 		t := &traits{url: m.url(), observer: m.learner && r.IntN(2) == 0, unready: r.IntN(12) == 0}
 		t.refuses = r.IntN(12) == 0
 		if kind := r.IntN(8); !m.running {
-			t.starting, t.older = kind < 2, kind == 2
+			t.starting = kind < 3
 			if kind == 3 && !slices.Contains(w.given, t.url) {
 				t.url = ""
 			}
@@ -112,8 +111,8 @@ func (w *world) overview(of modelMember) *holdfastpb.OverviewResponse {
 				r.Unready = append(r.Unready, "serializable_read failed: slow")
 			}
 			r.Status, _ = proto.Marshal(s)
-		} else if m.side == of.side && (t.starting || t.older) {
-			r.Connected, r.Older, r.Error = true, t.older, "this member is still starting"
+		} else if m.side == of.side && t.starting {
+			r.Connected, r.Error = true, "this member is still starting"
 		}
 	}
 	return o

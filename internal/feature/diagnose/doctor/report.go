@@ -1,7 +1,6 @@
 package doctor
 
 import (
-	"fmt"
 	"strings"
 	"time"
 
@@ -85,7 +84,6 @@ type hearsay struct {
 	reported    bool
 	hasStatus   bool
 	connected   bool
-	older       bool          // it runs a release that sends no reports
 	cause       string        // why there is no status
 	lackingRoom string        // why its disk cannot take the cluster's data, while it starts
 	silentFor   time.Duration // 0 if that is unknown
@@ -107,7 +105,7 @@ func (h hearsay) needsSnapshot() bool {
 // readHearsay reads a report, which may be nil.
 func readHearsay(r *holdfastpb.MemberReport) hearsay {
 	_, lackingRoom, _ := strings.Cut(r.GetError(), WaitsForRoom)
-	return hearsay{reported: r != nil, hasStatus: statusOf(r) != nil, connected: r.GetConnected(), older: r.GetOlder(),
+	return hearsay{reported: r != nil, hasStatus: statusOf(r) != nil, connected: r.GetConnected(),
 		cause: r.GetError(), lackingRoom: lackingRoom, silentFor: time.Duration(r.GetSilentNanoseconds())}
 }
 
@@ -125,13 +123,6 @@ func readReadiness(failed []string) readiness {
 		r.outdated = r.outdated || strings.Contains(check, "the keys of this member are out of date")
 	}
 	return r
-}
-
-// filesLacking reads from the errors in a status, which may be nil, why the member cannot create files. Releases up to
-// 0.6.0 tell that in no other way.
-func filesLacking(status *clientv3.StatusResponse) (noInodes, logBlocked bool) {
-	reason := fmt.Sprint((*pb.StatusResponse)(status).GetErrors())
-	return strings.Contains(reason, "inodes"), strings.Contains(reason, "--wal-dir")
 }
 
 func (s *state) responded() bool { return s.status != nil }

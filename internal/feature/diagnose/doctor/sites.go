@@ -162,8 +162,7 @@ func (f *facts) checkLostVotes(r *findingList, members []*member) {
 	r.add("votes-lost", nil, "observers", namesOf(observers), "voters", strings.Join(all, ","))
 }
 
-// canRecover reports whether "holdfast recover" works on a survivor, which may be nil. The releases that lack the
-// command also lack the gauge.
+// canRecover reports whether "holdfast recover" works on a survivor, which may be nil. Only Holdfast has the gauge.
 func (f *facts) canRecover(m *member) bool {
 	if m == nil || !f.overview.GetPeerList() || f.quarantineBlocksElection() {
 		return false

@@ -313,8 +313,10 @@ func TestTwoHistories(t *testing.T) {
 	t.Parallel()
 	old := newSites()
 	old.lose(3)
-	for want, other := range map[string]sites{"old-site-runs": old, "two-recoveries": newSites().recoverAt(1)} {
-		f := factsOfSides(other, newSites().recoverAt(3))
+	for want, other := range map[string]sites{
+		"old-site-runs": old.withHistory(10), "two-recoveries": newSites().recoverAt(1).withHistory(10, 6),
+	} {
+		f := factsOfSides(other, newSites().recoverAt(3).withHistory(10, 7))
 		if v := summarize(f).Verdict; v.Finding != want || v.Health != Degraded || !strings.Contains(v.Sentence, "m4") {
 			t.Errorf("want %s, got %+v", want, v)
 		}

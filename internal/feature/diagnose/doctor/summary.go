@@ -46,8 +46,8 @@ type Member struct {
 	SilentSeconds float64       `json:"silentSeconds,omitempty"`
 	Version       string        `json:"version"`
 	Behind        uint64        `json:"behind"` // entries that another member has applied and this one has not
-	Index         string        `json:"index"`  // of the last entry in its log; for older releases, the commit index
-	Term          string        `json:"term"`   // of that entry; empty for older releases
+	Index         string        `json:"index"`  // of the last entry in its log; for etcd, the commit index
+	Term          string        `json:"term"`   // of that entry; empty for etcd
 	Revision      string        `json:"revision"`
 	Bytes         int64         `json:"bytes"`     // of the store on disk
 	FreeBytes     float64       `json:"freeBytes"` // of the disk

@@ -173,7 +173,6 @@ func TestVerdictOfOverview(t *testing.T) {
 		"lost, with --peers":  {func(o *overview) { lose(o, 1); o.PeerList = true }, Degraded, "same --peers and an empty data directory", "member replace"},
 		"lost, with one name": {func(o *overview) { lose(o, 1); o.Members[1].Member.Name = "m1" }, Degraded, "member replace 2 ", "member replace m1"},
 		"an odd name":         {func(o *overview) { lose(o, 1); o.Members[1].Member.Name = "a\x1b[2J; rm" }, Degraded, "member replace $'", "\x1b"},
-		"an older release":    {func(o *overview) { lose(o, 1); o.Members[1].Connected, o.Members[1].Older = true, true }, Healthy, "All 3", "holdfast"},
 		"a slow report":       {func(o *overview) { lose(o, 1); o.Members[1].Connected = true }, Warnings, "All 3", "replace"},
 		"no room for a snapshot": {func(o *overview) {
 			lose(o, 1)

@@ -3,7 +3,7 @@
 //
 // Invariants:
 //
-//	L1  An answer is No only if every member has told its settings. A silent or older member makes it Unknown.
+//	L1  An answer is No only if every member has told its settings. A silent member makes it Unknown.
 //
 // Use: a member describes itself with MemberOf and UsersOf. A command gets that with AskUsers and AskMembers.
 package logins
@@ -46,8 +46,8 @@ func UsersOf(s *auth.Snapshot) Users {
 func AskUsers(ctx context.Context, conn grpc.ClientConnInterface) (Users, error) {
 	request := &holdfastpb.OverviewRequest{OnlyUsers: true}
 	r, err := holdfastpb.NewOverviewClient(conn).Get(ctx, request, grpc.WaitForReady(true))
-	if err == nil && r.Users == nil {
-		err = errors.New("the member runs an earlier release, which does not tell its users")
+	if err == nil && r.Users == nil { // an empty list would mean that nobody can be locked out
+		err = errors.New("the member does not tell its users")
 	}
 	return Users{r.GetUsers()}, err
 }
@@ -75,8 +75,6 @@ func (u Users) RootNeedsCertificate() bool {
 // Members says how the members admit clients.
 type Members struct {
 	each []*holdfastpb.MemberLogins // nil for a member that has not told it
-	// oneRequires is all that releases up to 0.7.0 tell: the member that was asked requires certificates.
-	oneRequires bool
 }
 
 // MemberOf returns how a member with these settings admits clients.
@@ -95,7 +93,6 @@ func AskMembers(ctx context.Context, conn grpc.ClientConnInterface) (members Mem
 	for _, m := range r.GetMembers() {
 		members.each = append(members.each, m.Details.GetLogins())
 	}
-	members.oneRequires = r.GetClientCertificates()
 	return members, err
 }
 
@@ -119,11 +116,7 @@ func (members Members) NoneIsKnownToAdmitByCertificate() bool {
 
 // RequireCertificates returns whether some member refuses a client that has only a password.
 func (members Members) RequireCertificates() remedy.Fact {
-	required := members.any((*holdfastpb.MemberLogins).GetCertificatesRequired)
-	if required == remedy.Unknown && members.oneRequires {
-		return remedy.Yes
-	}
-	return required
+	return members.any((*holdfastpb.MemberLogins).GetCertificatesRequired)
 }
 
 // Shape returns what the remedies need to know about the members.

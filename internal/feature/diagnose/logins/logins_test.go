@@ -32,7 +32,6 @@ func TestMembers(t *testing.T) {
 		"an own CA":            {list(plain, ownCA), yes, yes, no},
 		"a secret and a CA":    {list(secret, both), yes, yes, no},
 		"a silent member":      {list(plain, nil), unknown, unknown, no},
-		"an older release":     {Members{[]*holdfastpb.MemberLogins{nil}, true}, unknown, yes, unknown},
 		"no answer":            {list(), unknown, unknown, unknown},
 	} {
 		m := c.members

@@ -69,11 +69,11 @@ func Story(q *holdfastpb.EventsRequest, parts []*holdfastpb.EventsResponse) *hol
 			story.Events = append(story.Events, e)
 		}
 	}
-	return Trim(story, q)
+	return trim(story, q)
 }
 
-// Trim keeps the newest events of story, up to the limit of q. It first drops the merged events if q says so.
-func Trim(story *holdfastpb.EventsResponse, q *holdfastpb.EventsRequest) *holdfastpb.EventsResponse {
+// trim keeps the newest events of story, up to the limit of q. It first drops the merged events if q says so.
+func trim(story *holdfastpb.EventsResponse, q *holdfastpb.EventsRequest) *holdfastpb.EventsResponse {
 	if q.WithoutMerged {
 		story.Events = slices.DeleteFunc(story.Events, (*recorded).GetMerged)
 	}

@@ -113,10 +113,8 @@ func (r *run) closeTarget(ctx context.Context) error {
 			return err
 		}
 	}
-	if !r.trails {
-		if err := r.becomeReplayer(ctx); err != nil {
-			return err
-		}
+	if err := r.becomeReplayer(ctx); err != nil {
+		return err
 	}
 	// Another process may have begun to open the target just before the claim. Then this one undoes its changes.
 	if err = r.check(ctx); errors.Is(err, errHandedOver) {

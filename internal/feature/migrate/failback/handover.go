@@ -6,9 +6,6 @@ import (
 	"fmt"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	"holdfast/internal/holdfastpb"
 	"holdfast/internal/lib/throttle"
 )
@@ -74,12 +71,7 @@ func (r *run) handOver(ctx context.Context) (result Result, err error) {
 // askToHandOver has the cluster follow the target, and tells it where that is.
 func (r *run) askToHandOver(ctx context.Context, hold uint64, final int64) error {
 	q := &holdfastpb.FollowHandOverRequest{Hold: hold, Target: r.target.cluster, Revision: final, Endpoints: r.target.Endpoints()}
-	err := do(ctx, r.follow.HandOver, q)
-	if status.Code(err) == codes.InvalidArgument { // release 0.3.0 refuses the endpoints
-		q.Endpoints = nil
-		return do(ctx, r.follow.HandOver, q)
-	}
-	return err
+	return do(ctx, r.follow.HandOver, q)
 }
 
 // syncLeasesAndUsers gives the closed target the leases, users and roles of the cluster, and returns them.

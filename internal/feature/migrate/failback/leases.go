@@ -243,7 +243,7 @@ func (l *leases) sync(ctx context.Context) (*holdfastpb.FollowBesideResponse, er
 	if err != nil {
 		return nil, err
 	}
-	if at > max(l.at.Load(), l.reached) && !l.trails {
+	if at > max(l.at.Load(), l.reached) {
 		return nil, &ForeignError{at}
 	}
 	for _, s := range b.Leases {

@@ -58,8 +58,6 @@ func Reopen(ctx context.Context, o Options, allow func(revision int64, endpoints
 		var closed bool
 		if c, withoutRoles, closed = r.guessRecord(); !closed && len(fences) == 0 {
 			return Reopened{result.Revision, true}, nil
-		} else if len(fences) == 0 {
-			r.Warn("stop every \"follow return\" of release 0.3.0 for good: the etcd cannot refuse it, and it would write there if Holdfast comes back")
 		}
 	}
 	if err := allow(result.Revision, c.Endpoints); err != nil {

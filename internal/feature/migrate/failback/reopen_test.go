@@ -98,7 +98,7 @@ func TestReopenWithoutRecord(t *testing.T) {
 	if err := os.WriteFile(file, []byte(LockPassword+"\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	says(t, "of release 0.3.0 for good", "follow reopen", "--to="+e.Endpoint(), "--to-password-file="+file, gone)
+	says(t, "--force", "follow reopen", "--to="+e.Endpoint(), "--to-password-file="+file, gone)
 	says(t, `"user grant-role": ["ann"]`, "follow reopen --force", "--to="+e.Endpoint(), "--to-password-file="+file, gone)
 	says(t, "", "put a 1", there)
 }

@@ -49,7 +49,7 @@ func TestLimit(t *testing.T) {
 	if l, err := there.Leases(servertest.Within(t)); err != nil || len(l.Leases) > 0 {
 		t.Errorf("the etcd is left with the leases %v, %v", l, err)
 	}
-	says("The way back is open", "follow", "status")
+	says("The failback path is open", "follow", "status")
 	if _, err := cluster.Compact(servertest.Within(t), last); err != nil {
 		t.Fatal(err)
 	}

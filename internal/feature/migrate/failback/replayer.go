@@ -177,8 +177,7 @@ func (r *run) otherRuns(s *holdfastpb.FollowStateResponse) bool {
 }
 
 // lookForOthers checks whether another failback process works on the same etcd, and returns the state of the cluster. With
-// KeepReady this process then yields (errSuperseded). Without, it goes on to take over, unless the other one has no user of its
-// own that could be deleted, as in release 0.3.0. Then r.trails is set, and the replaying is left to that one.
+// KeepReady this process then yields (errSuperseded). Without, it goes on to take over.
 func (r *run) lookForOthers(ctx context.Context) (*holdfastpb.FollowStateResponse, error) {
 	s, err := r.state(ctx)
 	if err == nil {
@@ -191,13 +190,6 @@ func (r *run) lookForOthers(ctx context.Context) (*holdfastpb.FollowStateRespons
 		return nil, errHandedOver
 	case r.otherRuns(s) && r.KeepReady:
 		return nil, errSuperseded
-	case r.otherRuns(s) && r.target.enabled && s.State == "alone":
-		replayers, err := r.target.replayers(ctx)
-		if err != nil {
-			return nil, fmt.Errorf("list the users of the etcd: %w", err)
-		}
-		r.trails = len(replayers) == 0
-		r.noReports.Store(r.trails) // only those of the other process show that it runs
 	}
 	return s, nil
 }
@@ -232,26 +224,4 @@ func (r *run) standBy(ctx context.Context) error {
 		r.Progress("standing by while another \"follow return\" works on the etcd")
 	}
 	return ctx.Err()
-}
-
-// trail waits until a failback process of release 0.3.0 has brought the target etcd to a revision. That one logs in as root,
-// which no etcd can lock out, so this process must not replay beside it. It returns errSuperseded if the other one stops, so that
-// the caller starts over.
-func (r *run) trail(ctx context.Context, to int64) error {
-	for ; ; throttle.Sleep(ctx, retryPause) {
-		at, err := latestRevision(ctx, r.target.Client)
-		if err != nil {
-			return fmt.Errorf("ask the etcd for its revision: %w", err)
-		}
-		if r.at.Store(at); at >= to {
-			return nil
-		}
-		s, err := r.state(ctx)
-		if err != nil {
-			return err
-		}
-		if !r.otherRuns(s) {
-			return errSuperseded
-		}
-	}
 }

@@ -13,7 +13,6 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"holdfast/internal/holdfastpb"
@@ -71,15 +70,13 @@ type run struct {
 	reached      int64           // the revision of the target at the last claim, which may be above at
 	unanswered   bool            // a request may still arrive at the target
 	deleted      time.Time       // when this process last deleted the user of a replayer
-	trails       bool            // a process of release 0.3.0 replays the revisions
 	copiedMarks  map[string]bool // marks of the target that the cluster has too
 	targetAccess *access         // as this process has made it; nil if it is not known
 	fronts       bool
 	handed       bool // the cluster has handed over to the target
 	follows      bool // the cluster followed an etcd when this process began, perhaps after a return
 
-	noReports atomic.Bool            // the cluster runs a release that refuses reports about the target
-	warned    atomic.Pointer[string] // the last warning
+	warned atomic.Pointer[string] // the last warning
 }
 
 func newRun(o Options) *run {
@@ -382,9 +379,6 @@ func (r *run) advance(ctx context.Context, to int64) (err error) {
 			err = fmt.Errorf("wait until the etcd has revision %d; it is at revision %d: %w", to, r.at.Load(), err)
 		}
 	}()
-	if r.trails {
-		return r.trail(ctx, to)
-	}
 	for r.at.Load() < to {
 		if len(r.waiting) == 0 {
 			if err := r.receive(ctx, to); err != nil {
@@ -504,16 +498,9 @@ func (r *run) catchUp(ctx context.Context) error {
 // leasesAndUsers reads the leases, users and roles of the cluster. For "follow status", it reports how far the
 // target is and which leases clients renew there.
 func (r *run) leasesAndUsers(ctx context.Context) (*holdfastpb.FollowBesideResponse, error) {
-	q := &holdfastpb.FollowBesideRequest{}
-	if !r.noReports.Load() {
-		q.Target, q.TargetRevision = r.leases.renewer.Load().cluster, r.at.Load()
-		q.Stragglers, q.StragglerCount = r.leases.stragglers()
-	}
+	q := &holdfastpb.FollowBesideRequest{Target: r.leases.renewer.Load().cluster, TargetRevision: r.at.Load()}
+	q.Stragglers, q.StragglerCount = r.leases.stragglers()
 	b, err := call(ctx, r.follow.Beside, q)
-	if status.Code(err) == codes.InvalidArgument && q.Target != 0 {
-		r.noReports.Store(true)
-		return r.leasesAndUsers(ctx)
-	}
 	if err != nil {
 		return nil, fmt.Errorf("read the leases and users of this cluster: %w", withoutGRPCPrefix(err))
 	}

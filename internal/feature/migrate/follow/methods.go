@@ -17,9 +17,6 @@ import (
 // ErrNoSource means that this member, which leads, has no --follow.
 var ErrNoSource = errors.New("the leader has no --follow, so it cannot reach the source: set it there, or transfer leadership (holdfast move-leader)")
 
-// unknownMethodPrefix begins the answer to a method that the leader does not have. Earlier versions say the same.
-const unknownMethodPrefix = "this member knows no question"
-
 // methods are what the service holdfast.v1.Follow and the other members have the leader do.
 var methods = map[string]func(*Follower, context.Context, []byte) (proto.Message, error){
 	"State":   method((*Follower).state),
@@ -71,7 +68,8 @@ func (f *Follower) answer(ctx context.Context, method string, request []byte) ([
 	}
 	do := methods[method]
 	if do == nil {
-		return nil, fmt.Errorf("%s %q about the source; it runs another version of Holdfast", unknownMethodPrefix, method)
+		return nil, fmt.Errorf("this member knows no question %q about the source; it runs another version of Holdfast",
+			method)
 	}
 	answer, err := do(f, ctx, request)
 	if _, isStatus := status.FromError(err); err != nil && (isStatus || errors.Is(err, context.DeadlineExceeded)) {

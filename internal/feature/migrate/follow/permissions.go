@@ -3,7 +3,6 @@ package follow
 import (
 	"context"
 	"errors"
-	"strings"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -83,8 +82,7 @@ func (f *Front) copyUsers(ctx context.Context, passwords bool) error {
 	if readErr := f.Node.ReadIndex(ctx); readErr != nil {
 		return readErr
 	}
-	// A leader of an earlier version copies them every few seconds only.
-	if err == nil || !f.Fronts() || strings.Contains(err.Error(), unknownMethodPrefix) {
+	if err == nil || !f.Fronts() {
 		return nil
 	}
 	return status.Errorf(codes.Unavailable, "etcdserver: this cluster follows another one, and could not copy its users: %v", err)

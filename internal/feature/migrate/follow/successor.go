@@ -88,7 +88,7 @@ func outranks(own *machine.Following, theirs *holdfastpb.FollowStateResponse) bo
 }
 
 // endGuardOfSource comes before a cut-over. If the source has once taken over from a cluster with this one's id, it is
-// told to forget that. A source that runs a release up to 0.5.0 would otherwise fence this cluster after the cut-over.
+// told to forget that. It could otherwise fence this cluster later, once its own fence is lowered for a failback.
 func (f *Follower) endGuardOfSource(ctx context.Context, r *source.Remote) error {
 	theirs, err := f.migrationOf(ctx, r)
 	if err != nil || theirs.State != machine.TookOver.String() || theirs.Source != uint64(f.Node.ClusterID()) {

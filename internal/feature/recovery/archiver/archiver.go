@@ -100,8 +100,7 @@ type Config struct {
 	ObjectStore objstore.Store
 	Location    string // of the object store, as the user has written it
 	Retention   time.Duration
-	Keyring     *crypt.Keyring            // nil for a plain archive
-	Versions    func() node.VersionStatus // the releases of the members; needed with Keyring
+	Keyring     *crypt.Keyring // nil for a plain archive
 	// CallPeer makes a peer call; nil if there are no other members.
 	CallPeer func(ctx context.Context, to ident.MemberID, method string, request []byte) ([]byte, error)
 	// Spool is on the disk of this member. It takes up to SpoolBytes of files while the archive is unreachable; nil for none.

@@ -17,7 +17,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 
-	"holdfast/internal/cluster/node"
 	"holdfast/internal/cluster/node/nodetest"
 	"holdfast/internal/config"
 	"holdfast/internal/feature/recovery/archive"
@@ -64,7 +63,7 @@ func begin(t *testing.T, seat *nodetest.Member, disk vfs.FS, changes ...func(*Co
 	seat.OnApplied(recent.OnApplied)
 	c := Config{Node: seat.Node, Recent: recent, Times: seat.Times,
 		Integrity: agreed{}, ObjectStore: objstore.Directory(disk, "a"), Location: "a", Retention: 48 * time.Hour, BootID: seat.Boot,
-		Logger: zap.NewNop(), Metrics: NewMetrics(prometheus.NewRegistry()), FanIn: 4, Versions: func() node.VersionStatus { return node.VersionStatus{} }}
+		Logger: zap.NewNop(), Metrics: NewMetrics(prometheus.NewRegistry()), FanIn: 4}
 	for _, change := range changes {
 		change(&c)
 	}

@@ -86,7 +86,7 @@ func (a *Archiver) begin(ctx context.Context) error {
 // prepareNewTimeline checks that a new timeline may follow the previous one. Its folder is named after a.backupID, which is
 // replaced if that name is taken. abandoned says that the previous timeline was given up on purpose.
 func (a *Archiver) prepareNewTimeline(ctx context.Context, previous *timelineMatch, abandoned bool) error {
-	if err := a.checkCanEncrypt(ctx, previous); err != nil {
+	if err := a.checkCanEncrypt(ctx); err != nil {
 		return err
 	}
 	nameTaken := previous.timeline.Folder == archive.TimelineFolder(a.backupID)

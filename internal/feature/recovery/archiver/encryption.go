@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"go.uber.org/zap"
@@ -60,31 +59,13 @@ func (a *Archiver) checkStillPlain(ctx context.Context, w *timelineWriter, snap 
 	return err
 }
 
-// plainOnlyReleases are the beginnings of the versions of releases that know no encryption.
-var plainOnlyReleases = []string{"0.1.", "0.2."}
-
-// checkCanEncrypt returns an error if this member has a key but cannot begin an encrypted timeline after the timeline before.
-//
-// An older release cannot read an encrypted timeline and takes that for an outage. As leader it would then add plain files to the timeline that
-// it last saw, through its spool. So a plain timeline ends only when no member runs such a release.
-func (a *Archiver) checkCanEncrypt(ctx context.Context, before *timelineMatch) error {
+// checkCanEncrypt returns an error if this member has a key but cannot use it now.
+func (a *Archiver) checkCanEncrypt(ctx context.Context) error {
 	if a.keys == nil {
 		return nil
 	}
 	if _, err := a.Keyring.Keys(ctx); errors.Is(err, crypt.ErrUnavailable) {
 		return fmt.Errorf("an encrypted line cannot begin: %w", err)
-	}
-	if !before.found() || before.timeline.Encrypted() {
-		return nil
-	}
-	for _, m := range a.Versions().Members {
-		release := strings.TrimPrefix(m.Release, "v")
-		if m.Latest == 0 {
-			return fmt.Errorf("an encrypted line cannot begin while %v is not connected, because its release may not support encryption: start it", m)
-		}
-		if slices.ContainsFunc(plainOnlyReleases, func(old string) bool { return strings.HasPrefix(release, old) }) {
-			return fmt.Errorf("an encrypted line cannot begin while %v runs release %s, which does not support encryption: upgrade it", m, release)
-		}
 	}
 	return nil
 }

@@ -14,7 +14,6 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"holdfast/internal/cluster/node"
 	"holdfast/internal/cluster/node/nodetest"
 	"holdfast/internal/feature/recovery/archive"
 	"holdfast/internal/feature/recovery/objstore"
@@ -93,7 +92,6 @@ type vault struct {
 	*fixture
 	bucket *recording
 	spool  objstore.Store
-	peer   node.MemberVersion
 	states map[ident.Revision]string
 }
 
@@ -102,17 +100,15 @@ func newVault(t *testing.T) *vault {
 	<-seats[0].Ready()
 	disk := vfs.NewMem()
 	v := &vault{fixture: &fixture{t: t, seat: seats[0], disk: disk, stop: func() {}}, bucket: &recording{Store: objstore.Directory(disk, "a")},
-		spool: objstore.Directory(vfs.NewMem(), "spool"), peer: node.MemberVersion{Name: "other", Release: "0.3.0", Latest: 5}, states: map[ident.Revision]string{}}
+		spool: objstore.Directory(vfs.NewMem(), "spool"), states: map[ident.Revision]string{}}
 	t.Cleanup(func() { v.stop() })
 	return v
 }
 
 func (v *vault) restart(ring *crypt.Keyring, changes ...func(*Config)) {
 	v.stop()
-	peer := v.peer
 	v.fixture = begin(v.t, v.seat, v.disk, append([]func(*Config){func(c *Config) {
 		c.ObjectStore, c.Keyring, c.Spool, c.SpoolBytes, c.BootID = v.bucket, ring, v.spool, 1<<20, uint64(time.Now().UnixNano())
-		c.Versions = func() node.VersionStatus { return node.VersionStatus{Members: []node.MemberVersion{peer}} }
 	}}, changes...)...)
 }
 
@@ -157,19 +153,8 @@ func TestEncryptionOnAndOff(t *testing.T) {
 		v.restart(nil)
 		v.put("public-name", 0)
 		plain := v.archived().Timeline.Folder
-		for said, peer := range map[string]node.MemberVersion{"runs release 0.1.0": {Release: "0.1.0", Latest: 5}, "is not connected": {}} {
-			v.stop()
-			before, usual := v.bucket.count(), v.peer
-			v.peer = peer
-			pass(time.Second)
-			v.restart(ring)
-			v.put("secret-while-waiting", 0)
-			pass(5 * time.Second)
-			if v.expectFailure(said); v.bucket.count() != before {
-				t.Fatalf("the archive was written although a member %s", said)
-			}
-			v.peer = usual
-		}
+		v.stop()
+		pass(time.Second) // a restore chooses between the timelines by their times
 		v.restart(ring)
 		v.archived()
 		v.write("secret-first")

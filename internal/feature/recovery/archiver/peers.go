@@ -43,7 +43,7 @@ func (a *Archiver) folderOfPeers(ctx context.Context) (string, error) {
 			folder, err = a.CallPeer(ctx, m.ID, CallTimeline, []byte(a.Location))
 			cancel()
 		}
-		_, refused := errors.AsType[*transport.RemoteError](err) // by an older release, or a member without an archive
+		_, refused := errors.AsType[*transport.RemoteError](err) // by a member without an archive
 		switch {
 		case len(folder) > 0:
 			return string(folder), nil

@@ -69,16 +69,13 @@ const (
 // Open opens a view of the store for a backup. With since, the backup is incremental if the store continues that
 // earlier backup and its history reaches back far enough. Before it opens the view, Open puts a mark into the log,
 // which needs a majority like every write. The errors are those of Propose and failures of the store.
-// With confirms, the backup counts as the last one only after Confirm.
-func Open(ctx context.Context, n Node, since *Point, confirms bool) (*Backup, error) {
+// The backup counts as the last one only after Confirm.
+func Open(ctx context.Context, n Node, since *Point) (*Backup, error) {
 	marks, err := Marks(n)
 	if err != nil {
 		return nil, err
 	}
-	mark, known := command.BackupStored|rand.Uint64()&^command.BackupTag, map[uint64]bool{}
-	if confirms {
-		mark = command.BackupBegun | mark&^command.BackupTag
-	}
+	mark, known := command.BackupBegun|rand.Uint64()&^command.BackupTag, map[uint64]bool{}
 	for _, m := range marks {
 		if known[m.ID] = true; requested(m.ID) {
 			mark = mark&^command.BackupSeries | m.ID&command.BackupSeries

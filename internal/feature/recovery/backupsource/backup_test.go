@@ -45,7 +45,7 @@ func save(t *testing.T, r *nodetest.Member, fs vfs.FS, whole bool) (f backup.Fil
 	if last, ok := dir.Last(); ok && !whole {
 		since = &Point{last.BackupID, last.Revision}
 	}
-	b, err := Open(context.Background(), r, since, true)
+	b, err := Open(context.Background(), r, since)
 	check(t, err)
 	defer b.Close()
 	w, err := dir.Create(backup.Header{BackupID: b.Point.Mark, Since: b.Since, Compacted: b.Compacted, Time: time.Unix(int64(b.Point.Revision), 0)})
@@ -369,7 +369,7 @@ func TestBackupOfOtherPast(t *testing.T) {
 		{Point{last.BackupID, 1000}, backupOfOther},
 		{Point{last.BackupID, -1}, backupOfOther},
 	} {
-		b, err := Open(context.Background(), r, &c.since, true)
+		b, err := Open(context.Background(), r, &c.since)
 		check(t, err)
 		if b.Reason != c.want || (b.Since == 0) != (c.want != "") {
 			t.Errorf("after %v: since %d, %q", c.since, b.Since, b.Reason)
