@@ -6,10 +6,10 @@ import (
 	"context"
 	"encoding/binary"
 	"hash/crc32"
-	"slices"
 
 	"holdfast/internal/lib/codec"
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/lib/radix"
 )
 
 // The hash lets a store be compared with an etcd. An unordered revision was written before the cluster stored the order
@@ -126,7 +126,6 @@ func (h *etcdHash) run() (uint32, error) {
 		if err := h.collect(); err != nil {
 			return 0, err
 		}
-		h.sort()
 		hash = h.add(hash)
 	}
 	return hash, nil
@@ -134,7 +133,7 @@ func (h *etcdHash) run() (uint32, error) {
 
 // collect gathers the records that etcd's file would have for the revisions [h.from, h.to): each change above the
 // compacted revision, the live versions at or below it, and the empty records of --bump-revision. It lowers h.to if
-// there are too many.
+// there are too many. It leaves them sorted.
 func (h *etcdHash) collect() error {
 	order, err := newOrderWalk(h.view.snapshot)
 	if err != nil {
@@ -162,11 +161,17 @@ func (h *etcdHash) collect() error {
 		h.appendChange(historyPos{mod, sub}, key, row)
 		return err
 	})
-	if err != nil || h.compacted >= h.to-1 {
+	if err != nil {
 		return err
 	}
+	h.sort()
+	first, final := h.gaps()
+	if first == 0 {
+		return nil
+	}
+	defer h.sort()
 	// A key that changed several times in a revision has one version, but etcd has a record for each change.
-	return walkChanges(h.ctx, h.view.snapshot, max(h.compacted+1, h.from), h.to-1, func(c change) error {
+	return walkChanges(h.ctx, h.view.snapshot, first, final, func(c change) error {
 		if !c.superseded || h.order.has(c.at.revision) {
 			return nil
 		}
@@ -174,6 +179,24 @@ func (h *etcdHash) collect() error {
 		h.appendChange(c.at, c.key, row)
 		return err
 	})
+}
+
+// gaps returns the first and the last revision above the compacted one in whose sorted records a sub is missing, or 0.
+// Only these can have a superseded change, because the change that supersedes it has a higher sub. So most hashes need
+// not read the history.
+func (h *etcdHash) gaps() (first, last ident.Revision) {
+	var previous hashedRecord
+	for _, r := range h.records {
+		expected := uint32(0)
+		if r.revision == previous.revision {
+			expected = previous.sub + 1
+		}
+		if r.sub != expected && r.revision > h.compacted && !h.order.has(r.revision) {
+			first, last = cmp.Or(first, r.revision), r.revision
+		}
+		previous = r
+	}
+	return first, last
 }
 
 // appendChange adds the length and the checksum of the KeyValue that etcd would store for a change at this revision and
@@ -220,12 +243,9 @@ func (h *etcdHash) appendRecord(r hashedRecord) {
 // sort orders the records by revision and sub, as in etcd's file. It keeps the order of keys among the records of an
 // unordered revision.
 func (h *etcdHash) sort() {
-	slices.SortFunc(h.records, func(a, b hashedRecord) int {
-		if a.revision != b.revision {
-			return int(a.revision - b.revision)
-		}
-		return cmp.Compare(a.sub, b.sub)
-	})
+	radix.Sort(h.records,
+		func(r *hashedRecord) uint64 { return uint64(r.revision) },
+		func(r *hashedRecord) uint64 { return uint64(r.sub) })
 }
 
 // add extends hash by the sorted records: for each, etcd's key (revision | '_' | sub revision | 't' for a delete) and
