@@ -23,8 +23,8 @@ type SnapshotFile interface {
 // snapshotBytes is the size of the data in one message of a snapshot.
 const snapshotBytes = 128 << 10
 
-// Snapshot streams the store as a file that etcd's tools check and restore. The file is complete before its first byte
-// is sent. So remaining_bytes is known, and a slow client holds no other resource.
+// Snapshot streams the store as a file that etcd's tools check and restore. The store has been read before the
+// first byte is sent. So remaining_bytes is known, and a slow client holds only a temporary file and its buffers.
 func (m *maintenanceServer) Snapshot(_ *pb.SnapshotRequest, stream grpc.ServerStreamingServer[pb.SnapshotResponse]) error {
 	if m.s.o.Snapshot == nil {
 		return status.Error(codes.Unimplemented, "this member keeps its files in memory and makes no snapshots")

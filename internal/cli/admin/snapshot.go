@@ -66,7 +66,7 @@ func snapshotExportCommand() *cobra.Command {
 		Use:   "export <data directory> <filename>",
 		Short: "Write the data of a stopped member as a snapshot in etcd's format",
 		Long: "Writes all that a stopped member has, its log included, as a snapshot that etcd's tools restore. The directory is not changed.\n\n" +
-			"The snapshot is not encrypted. Its folder needs room for a copy of the directory and three times the snapshot meanwhile.",
+			"The snapshot is not encrypted. Its folder needs room for a copy of the directory and twice the snapshot meanwhile.",
 		Args: cmdline.Args(cobra.ExactArgs(2),
 			"snapshot export needs two arguments, the data directory of a stopped member and a file, and got %d"),
 		RunE: cmdline.PathAction(func(cmd *cobra.Command, args []string) error {

@@ -48,12 +48,34 @@ func (v *View) EachRevisionBump(visit func(rev ident.Revision, sub uint32) error
 	return err
 }
 
-// EachChange calls visit for every change from the compacted revision on, in order. The row of a put is set only if the
-// key changed again in the same revision; otherwise EachVersion has it. The change is valid until visit returns. The
-// error is the error of ctx or of visit, or a failure of the store.
+// EachChange calls visit for each change that etcd's file would have, in no order: the versions that have survived the
+// compaction, and every change from the compacted revision on. Sub is 0 for a version below the compacted revision
+// whose number the cluster did not keep. Those of one revision come in key order. The change is valid until visit
+// returns. The error is the error of ctx or of visit, or a failure of the store.
 func (v *View) EachChange(ctx context.Context, visit func(c Change) error) error {
+	unordered, err := readUnordered(v.snapshot)
+	if err != nil {
+		return err
+	}
+	err = v.EachVersion(ctx, func(row Row, sub uint32) error {
+		if row.Mod >= v.compacted && unordered.has(row.Mod) {
+			return nil // only the history knows its number
+		}
+		return visit(Change{Revision: row.Mod, Sub: sub, Key: row.Key(), Row: row})
+	})
+	if err != nil {
+		return err
+	}
 	return walkChanges(ctx, v.snapshot, v.compacted, v.revision, func(c change) error {
 		row, err := c.supersededRow()
+		if !c.deleted && !c.superseded {
+			if !unordered.has(c.at.revision) {
+				return nil // it was among the versions
+			}
+			if row, err = v.Version(c.key, c.at.revision); err == nil && !row.Exists() {
+				err = corrupt("the history refers to a missing version of %q at revision %d", c.key, c.at.revision)
+			}
+		}
 		if err != nil {
 			return err
 		}

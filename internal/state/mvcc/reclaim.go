@@ -33,6 +33,8 @@ type Sizes struct {
 	Disk  int64 // the files, or InUse if that is more: data may be compressed, or not flushed yet
 	InUse int64 // live rows, history that is not compacted, and all other records; an estimate
 	Live  int64 // the latest versions of the keys that are not deleted, uncompressed
+
+	Versions int64 // the part of the files that the live rows and the history take, compressed; an estimate
 }
 
 // Sizes returns the sizes of the store. It reads no file.
@@ -41,7 +43,7 @@ func (s *Store) Sizes() Sizes {
 	_, history := s.replaced.split(s.DeletedRevision())
 	versions := min(c.LiveBytes+history+c.Versions*versionOverhead, int64(b.Versions+b.Memtables))
 	used := max(versions+int64(b.Others), c.LiveBytes)
-	return Sizes{Disk: max(int64(b.Files), used), InUse: used, Live: c.LiveBytes}
+	return Sizes{Disk: max(int64(b.Files), used), InUse: used, Live: c.LiveBytes, Versions: versions}
 }
 
 // Space says what the disk space of a store is used for, in bytes. The sizes of versions are estimates, before the

@@ -7,7 +7,7 @@
 //	    check, restore and serve it. Reading a file keeps every revision, version, lease, user and
 //	    role.
 //	E2  Writing does not block the store. It needs memory for a batch of rows, not for the store,
-//	    because rows are sorted by revision on disk.
+//	    because rows are sorted by revision on disk. That compressed copy is its only temporary file.
 //	E3  A file that is damaged, cut short or not etcd's is refused with a clear error before
 //	    anything is made of it.
 //	E4  A Live has whole revisions only, each written once it is complete. Whoever reads its file from
@@ -28,8 +28,8 @@
 // Every etcd from 3.4 on accepts a written file: its storageVersion is the oldest one that exists,
 // and members, members_removed and cluster are empty.
 //
-// A snapshot ends with the SHA-256 of the file. bbolt maps files into memory and needs a real file.
-// So this package does not use vfs.FS for it.
+// A snapshot ends with the SHA-256 of the file. Export writes the pages itself (tree.go). All else uses bbolt, which
+// maps files into memory and needs a real file, so it does not use vfs.FS.
 //
 // # Use
 //

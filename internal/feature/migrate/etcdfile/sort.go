@@ -2,111 +2,124 @@ package etcdfile
 
 import (
 	"bytes"
-	"errors"
-	"fmt"
+	"container/heap"
+	"io"
 	"slices"
 
-	"github.com/cockroachdb/pebble/v2"
-	"github.com/cockroachdb/pebble/v2/objstorage/objstorageprovider"
-	"github.com/cockroachdb/pebble/v2/sstable"
-	"github.com/cockroachdb/pebble/v2/vfs"
+	"holdfast/internal/lib/ident"
+	"holdfast/internal/lib/radix"
+	"holdfast/internal/state/mvcc"
 )
 
-// sorter sorts records by key. It sorts as many as fit into memory, writes them to a file, and
-// finally merges the files by reading them together. It has no goroutines, so each call returns its
-// own failure, for example that the disk is full.
+// sorter sorts changes by revision, which is etcd's order, because the store has them by key. It sorts as many as fit
+// into memory, and writes them to the spool as a run. spool.merge then reads the runs together.
 type sorter struct {
-	fs      vfs.FS
-	prefix  string
-	options *pebble.Options
-	files   []string
-	data    []byte // of records; used again for each file
-	records []sortedRecord
-	room    func(bytes int64) error // see ExportConfig.Room
+	spool   *spool
+	runs    []run
+	values  []byte // of changes; used again for each run
+	changes []sortedChange
 }
 
-// sortedRecord has offsets in sorter.data.
-type sortedRecord struct{ key, value, end int }
+type sortedChange struct {
+	revision   ident.Revision
+	sub        uint32
+	deleted    bool
+	start, end int // of its value in sorter.values
+}
 
-// sortBytes is how much is sorted in memory at first. The amount grows with the number of files, so
-// that not too many are open at the same time: 50 GB make about 600 files.
+// sortedChangeBytes is the memory of a sortedChange.
+const sortedChangeBytes = 32
+
+// sortBytes is how much is sorted in memory at first. The amount grows with the number of runs, so
+// that not too many are read at the same time: 50 GB make about 600 runs.
 const sortBytes = 16 << 20
 
-// sortBlockBytes is how much of a file is written or read with one system call.
-const sortBlockBytes = 64 << 10
-
-// newSorter returns a sorter whose files have paths that begin with prefix.
-func newSorter(fs vfs.FS, prefix string, room func(bytes int64) error) *sorter {
-	o := &pebble.Options{FormatMajorVersion: pebble.FormatMinSupported} // blocks of rows are cheaper to write than columns
-	o.Levels[0].BlockSize = sortBlockBytes
-	o.EnsureDefaults()
-	return &sorter{fs: fs, prefix: prefix, options: o, room: room}
-}
-
-// put adds a record. Keys must be unique.
-func (s *sorter) put(key, value []byte) error {
-	at := len(s.data)
-	if cap(s.data)-at < len(key)+len(value) {
-		s.data = slices.Grow(s.data, at) // append alone would grow it in many small steps
-	}
-	s.data = append(append(s.data, key...), value...)
-	s.records = append(s.records, sortedRecord{at, at + len(key), len(s.data)})
-	if len(s.data) < sortBytes*(1+len(s.files)/64) {
-		return nil
-	}
-	return s.flush()
-}
-
-// flush writes the records in memory to a new file.
-func (s *sorter) flush() (err error) {
-	if len(s.records) == 0 {
-		return nil
-	}
-	if err := s.room(int64(len(s.data))); err != nil {
-		return err
-	}
-	slices.SortFunc(s.records, func(a, b sortedRecord) int { return bytes.Compare(s.data[a.key:a.value], s.data[b.key:b.value]) })
-	path := fmt.Sprintf("%s-%d", s.prefix, len(s.files))
-	f, err := s.fs.Create(path, vfs.WriteCategoryUnspecified)
-	if err != nil {
-		return err
-	}
-	out := objstorageprovider.NewFileWritable(unsyncedFile{f})
-	w := sstable.NewWriter(out, s.options.MakeWriterOptions(0, s.options.FormatMajorVersion.MaxTableFormat()))
-	for _, r := range s.records {
-		if err := w.Set(s.data[r.key:r.value], s.data[r.value:r.end]); err != nil {
-			return errors.Join(err, w.Close())
+// add adds a change. One without a key becomes an empty record, with which etcdutl raises the revision.
+func (s *sorter) add(c mvcc.Change) error {
+	size := len(c.Key) + len(c.Row.Encoded)
+	if len(s.values)+size+len(s.changes)*sortedChangeBytes > sortBytes*(1+len(s.runs)/64) {
+		if err := s.flush(); err != nil {
+			return err
 		}
 	}
-	if err := w.Close(); err != nil {
-		return err
+	start := len(s.values)
+	if cap(s.values)-start < size {
+		s.values = slices.Grow(s.values, start) // append alone would grow it in many small steps
 	}
-	s.files, s.records, s.data = append(s.files, path), s.records[:0], s.data[:0]
+	if len(s.changes) == cap(s.changes) {
+		s.changes = slices.Grow(s.changes, len(s.changes))
+	}
+	switch {
+	case c.Deleted:
+		s.values = append(s.values, encodeDelete(c.Key)...)
+	case c.Row.Exists():
+		s.values = c.Row.AppendEtcd(s.values)
+	}
+	s.changes = append(s.changes, sortedChange{c.Revision, c.Sub, c.Deleted, start, len(s.values)})
 	return nil
 }
 
-// unsyncedFile leaves out the sync with which Pebble ends a table. Nothing reads a sorter's file after a crash, and
-// the checksums of its blocks show a write that has failed.
-type unsyncedFile struct{ vfs.File }
+// flush writes the changes in memory as a run. Changes with the same numbers stay in the order in which they came.
+func (s *sorter) flush() error {
+	radix.Sort(s.changes,
+		func(c *sortedChange) uint64 { return uint64(c.revision) },
+		func(c *sortedChange) uint64 { return uint64(c.sub) },
+		func(c *sortedChange) uint64 { return uint64(c.start) })
+	var key []byte
+	r, err := s.spool.addRun(len(s.changes), func(i int) ([]byte, []byte) {
+		c := &s.changes[i]
+		key = appendRevision(key[:0], c.revision, uint64(c.sub), c.deleted)
+		return key, s.values[c.start:c.end]
+	})
+	s.runs, s.changes, s.values = append(s.runs, r), s.changes[:0], s.values[:0]
+	return err
+}
 
-func (unsyncedFile) Sync() error { return nil }
-
-// sorted returns all records in order. The caller closes the iterator, and must not call put again.
-func (s *sorter) sorted() (*pebble.Iterator, error) {
-	if err := s.flush(); err != nil {
-		return nil, err
-	}
-	s.data, s.records = nil, nil
-	files := make([][]sstable.ReadableFile, 0, len(s.files))
-	for _, path := range s.files {
-		f, err := s.fs.Open(path)
-		if err != nil {
-			for _, open := range files {
-				_ = open[0].Close()
-			}
-			return nil, err
+// merge calls visit for the records of some runs in the order of their keys. Of equal keys, that of the earlier run
+// comes first. The key is valid until visit returns. The value is the next size bytes of values. The caller may read
+// it later, but must read the values in the order of the calls.
+func (s *spool) merge(runs []run, visit func(key []byte, size int, values io.Reader) error) error {
+	var readers runHeap
+	for _, r := range runs {
+		reader := s.open(r)
+		if err := reader.next(); err == nil {
+			readers = append(readers, reader)
+		} else if err != io.EOF {
+			return err
 		}
-		files = append(files, []sstable.ReadableFile{f})
 	}
-	return pebble.NewExternalIter(s.options, nil, files)
+	for heap.Init(&readers); len(readers) > 0; {
+		first := readers[0]
+		if err := visit(first.key, first.size, first.values); err != nil {
+			return err
+		}
+		switch err := first.next(); err {
+		case nil:
+			heap.Fix(&readers, 0)
+		case io.EOF:
+			heap.Pop(&readers)
+		default:
+			return err
+		}
+	}
+	return nil
+}
+
+// runHeap is a heap.Interface that has the reader with the smallest key first.
+type runHeap []*runReader
+
+func (h *runHeap) Len() int      { return len(*h) }
+func (h *runHeap) Swap(i, j int) { (*h)[i], (*h)[j] = (*h)[j], (*h)[i] }
+func (h *runHeap) Push(r any)    { *h = append(*h, r.(*runReader)) }
+
+func (h *runHeap) Less(i, j int) bool {
+	a, b := (*h)[i], (*h)[j]
+	order := bytes.Compare(a.key, b.key)
+	return order < 0 || order == 0 && a.at < b.at
+}
+
+func (h *runHeap) Pop() any {
+	last := (*h)[len(*h)-1]
+	*h = (*h)[:len(*h)-1]
+	return last
 }
