@@ -251,7 +251,8 @@ type Config struct {
 	EncryptionKey, RecoveryKey []string
 	// EncryptDataDir lets EncryptionKey encrypt a new data directory.
 	EncryptDataDir bool
-	// ScratchDir is where a member with an encrypted data directory may write plain files, or "".
+	// ScratchDir is where a member with an encrypted data directory may write plain files, or "". Other members
+	// write a snapshot's file there if it does not fit into the data directory.
 	ScratchDir string
 	// Follow has the client URLs of the cluster that this one copies and follows, or none. The
 	// other settings are for connecting and logging in there.

@@ -97,7 +97,7 @@ func (c *Config) holdfastSettings() []Setting {
 		boolean(&c.EncryptDataDir, "encrypt-data-dir", "true").
 			help("With false, a new data directory is not encrypted although there is an --encryption-key. The key still opens an encrypted directory and encrypts the archive. Use it to go back to unencrypted members."),
 		text(&c.ScratchDir, "scratch-dir", "").
-			help("A directory in memory or on an encrypted volume. A member with an encrypted data directory writes the unencrypted etcd snapshot there, for \"snapshot save\" and --follow, and refuses both without it. Other members use their data directory."),
+			help("A directory in memory or on an encrypted volume. A member with an encrypted data directory writes the unencrypted etcd snapshot there, for \"snapshot save\" and --follow, and refuses both without it. Other members use their data directory, and use this one for \"snapshot save\" only if that has too little room. For them it can be on any other disk."),
 		urlList(&c.Follow, "follow", "").checked(checkFollowURLs).
 			help("Members of an etcd or another Holdfast cluster, as URLs. A new cluster copies that source and follows it: it has the same keys, revisions and leases, until it takes over. Set it on every member, because whichever member is the leader does the copying. It has no effect on a cluster that was not made in this way."),
 		boolean(&c.FollowFront, "follow-front", "true").

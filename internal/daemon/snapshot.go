@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"slices"
+	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -14,18 +16,21 @@ import (
 
 	"holdfast/internal/api/server"
 	"holdfast/internal/feature/migrate/etcdfile"
-	"holdfast/internal/lib/directory"
-	"holdfast/internal/lib/writeback"
+	"holdfast/internal/lib/metric"
 	"holdfast/internal/state/command"
 )
 
-// snapshotter creates snapshots in etcd's format, one at a time, because each needs up to twice the size of the store
-// while it is created. The free disk space limits the number of snapshots that have not been read yet.
+// snapshotter creates snapshots in etcd's format, one at a time, because each needs memory for sorting. The free disk
+// space limits the number of snapshots that have not been read yet.
 type snapshotter struct {
-	m    *Member
-	dir  string
-	turn *semaphore.Weighted // held while a snapshot is being created
-	made int                 // number of snapshots so far; only the holder of turn uses it
+	m      *Member
+	places []scratchPlace      // the usual one first
+	turn   *semaphore.Weighted // held while a snapshot is being created
+	made   int                 // number of snapshots so far; only the holder of turn uses it
+
+	open    atomic.Int64 // snapshots that have a file
+	excess  atomic.Int64 // by how much the last file exceeded the store's versions; negative if it was smaller
+	missing atomic.Int64 // see report
 }
 
 // snapshots returns the function that creates snapshots, or nil if the member's files are not on the disk.
@@ -38,65 +43,101 @@ func (m *Member) snapshots() func(context.Context) (server.SnapshotFile, error) 
 			return nil, status.Error(codes.FailedPrecondition, needsScratch("a snapshot")+`; "holdfast backup" needs none`)
 		}
 	}
-	s := &snapshotter{m: m, dir: m.core.Dir().ScratchDir(), turn: semaphore.NewWeighted(1)}
+	s := &snapshotter{m: m, places: m.scratchPlaces(), turn: semaphore.NewWeighted(1)}
+	metric.Collect(m.registry, s.report)
 	return s.take
 }
 
-// errNoSpace is the error if there is too little disk space for a snapshot.
-var errNoSpace = errors.New("not enough disk space to create a snapshot")
+// expectedBytes estimates the temporary file of the next snapshot. The store and the file compress the same data in
+// different ways, so the last snapshot corrects the store's size.
+func (s *snapshotter) expectedBytes() int64 {
+	return max(0, s.m.node.Sizes().Versions+s.excess.Load())
+}
 
-// take waits for its turn and creates a snapshot.
-func (s *snapshotter) take(ctx context.Context) (server.SnapshotFile, error) {
+// report reports how much room the next snapshot lacks, which "status" reads from here. The figure stands still while a
+// snapshot has its file, because that room comes back.
+func (s *snapshotter) report(r metric.Report) {
+	if s.open.Load() == 0 {
+		expected := s.expectedBytes()
+		missing := s.places[0].lacks(expected)
+		if missing > 0 && len(s.places) > 1 {
+			missing = min(missing, s.places[1].lacks(expected))
+		}
+		s.missing.Store(missing)
+	}
+	r.Gauge("holdfast_snapshot_save_missing_bytes", "Disk space that \"snapshot save\" is likely to lack; usually 0.",
+		float64(s.missing.Load()))
+}
+
+// take waits for its turn and creates a snapshot. The estimate only chooses the place to try first. No snapshot is
+// refused before it has run out of room in every place.
+func (s *snapshotter) take(ctx context.Context) (f server.SnapshotFile, err error) {
 	if err := s.turn.Acquire(ctx, 1); err != nil {
 		return nil, err
 	}
 	defer s.turn.Release(1)
-	s.made++
-	dir := filepath.Join(s.dir, fmt.Sprintf("snapshot-%d", s.made))
-	scratch := s.m.core.WriteBack().WatchScratch(s.m.fs, dir, s.m.config.MemoryShare(scratchMemoryShare))
-	f, err := s.make(ctx, dir)
-	if err != nil {
-		_ = scratch.Stop() // the files are deleted
-		return nil, err
+	places := slices.Clone(s.places)
+	if len(places) > 1 && places[0].lacks(s.expectedBytes()) > 0 {
+		slices.Reverse(places)
 	}
-	return watchedSnapshot{f, scratch}, nil
+	var failures []error
+	for _, place := range places {
+		if f, err = s.takeAt(ctx, place); err == nil || ctx.Err() != nil {
+			return f, err
+		}
+		failures = append(failures, err)
+	}
+	if err = errors.Join(failures...); errors.Is(err, errNoSpace) {
+		return nil, fmt.Errorf("%w. Free disk space, or give the member a --scratch-dir with more room; "+
+			`"holdfast backup" needs none`, err)
+	}
+	return nil, err
 }
 
-// scratchMemoryShare lets a snapshot's files stay in a 20th of the memory. By default, Linux begins to write files
+// scratchMemoryShare lets a snapshot's file stay in a 20th of the memory. By default, Linux begins to write files
 // when they take a tenth of the available memory.
 const scratchMemoryShare = 20
 
-// watchedSnapshot is a snapshot whose file may be written back while it is read.
-type watchedSnapshot struct {
-	*etcdfile.Snapshot
-	scratch *writeback.Scratch
-}
-
-// Read withholds the checksum if the disk has failed to write the file, because wrong bytes may have been read.
-func (s watchedSnapshot) Read(p []byte) (int, error) {
-	if s.Remaining() == 0 {
-		if err := s.scratch.Stop(); err != nil {
-			return 0, err
-		}
-	}
-	return s.Snapshot.Read(p)
-}
-
-// Close deletes the snapshot.
-func (s watchedSnapshot) Close() error { return errors.Join(s.scratch.Stop(), s.Snapshot.Close()) }
-
-// make exports the current state as a snapshot in etcd's format, if the disk has room for it.
-func (s *snapshotter) make(ctx context.Context, dir string) (*etcdfile.Snapshot, error) {
-	// Three times the store: Export's sorted copy and its file are each about as large, and not all
-	// pages of the file are full. A compressed store can need more, so Export checks again as it writes.
-	if err := s.checkSpace(3 * s.m.node.Sizes().Disk); err != nil {
-		return nil, err
-	}
+// takeAt exports the current state as a snapshot whose temporary file is in one place.
+func (s *snapshotter) takeAt(ctx context.Context, place scratchPlace) (server.SnapshotFile, error) {
 	view, err := s.m.node.KV().WholeView()
 	if err != nil {
 		return nil, err
 	}
-	var alarms []*pb.AlarmMember
+	s.made++
+	s.open.Add(1)
+	dir := filepath.Join(place.dir, fmt.Sprintf("snapshot-%d", s.made))
+	scratch := s.m.core.WriteBack().WatchScratch(s.m.fs, dir, s.m.config.MemoryShare(scratchMemoryShare))
+	versions, fileBytes := s.m.node.Sizes().Versions, int64(0)
+	grow := func(bytes int64) {
+		if place.verdict != nil {
+			s.m.node.Space.Temporary.Add(bytes)
+		}
+	}
+	release := func() {
+		grow(-fileBytes)
+		_ = scratch.Stop() // the file has checksums, which show a failed write
+		s.open.Add(-1)
+	}
+	f, err := etcdfile.Export(ctx, etcdfile.ExportConfig{
+		View: view, FS: s.m.fs, Dir: dir, Alarms: s.alarms(),
+		Room: func(bytes int64) error {
+			fileBytes += bytes
+			grow(bytes)
+			return place.check(fileBytes, bytes)
+		},
+	})
+	if err != nil {
+		s.excess.Store(max(s.excess.Load(), fileBytes-versions)) // the whole file would be at least this large
+		release()
+		return nil, err
+	}
+	s.excess.Store(fileBytes - versions)
+	return watchedSnapshot{f, release}, nil
+}
+
+// alarms returns the raised alarms as etcd stores them.
+func (s *snapshotter) alarms() (alarms []*pb.AlarmMember) {
 	for _, a := range s.m.node.Alarms() {
 		t := pb.AlarmType_NOSPACE
 		if a.Type == command.AlarmCorrupt {
@@ -104,26 +145,17 @@ func (s *snapshotter) make(ctx context.Context, dir string) (*etcdfile.Snapshot,
 		}
 		alarms = append(alarms, &pb.AlarmMember{MemberID: uint64(a.Member), Alarm: t})
 	}
-	return etcdfile.Export(ctx, etcdfile.ExportConfig{
-		View:   view,
-		FS:     s.m.fs,
-		Dir:    dir,
-		Alarms: alarms,
-		Room:   s.checkSpace,
-	})
+	return alarms
 }
 
-// checkSpace returns an error unless this many bytes fit on the disk beside the reserve of --min-free-bytes.
-func (s *snapshotter) checkSpace(bytes int64) error {
-	usage, err := directory.Usage(s.m.fs, s.m.fs.PathDir(s.dir))
-	if errors.Is(err, vfs.ErrUnsupported) {
-		return nil // the file system does not report its size
-	}
-	if err != nil {
-		return fmt.Errorf("check the free disk space: %w", err)
-	}
-	if need := uint64(bytes) + s.m.scratchReserve; usage.AvailBytes < need {
-		return fmt.Errorf("%w: it may take %d bytes, and %d are free in %s", errNoSpace, need, usage.AvailBytes, s.m.fs.PathDir(s.dir))
-	}
-	return nil
+// watchedSnapshot is a snapshot whose file may be written back while it is read.
+type watchedSnapshot struct {
+	*etcdfile.Snapshot
+	release func()
+}
+
+// Close deletes the snapshot.
+func (s watchedSnapshot) Close() error {
+	defer s.release()
+	return s.Snapshot.Close()
 }

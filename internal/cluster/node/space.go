@@ -42,6 +42,9 @@ type Space struct {
 
 	Quota int64 // of live keys and values; a command that would reach it is refused; 0 means no quota
 
+	// Temporary is for space.Disk. The owner of a file adds to it before a write, and subtracts after the removal.
+	Temporary atomic.Int64
+
 	disk        atomic.Pointer[space.Disk] // the last measurement; only the flusher changes it
 	spareError  atomic.Pointer[error]      // why the next log segment could not be created; nil if it exists
 	spareFailed atomic.Bool                // there was such an error at the last check, or since
@@ -165,6 +168,8 @@ func (s *Space) measure(m *machine.Machine) *space.Disk {
 	}
 	// A snapshot that ends during the measurement counts too.
 	d.Replacing = s.snapshots.TakesSpace() || s.snapshots.Shortage() != nil || s.trust.keyless.Load()
+	d.Temporary = s.Temporary.Load()
+	defer func() { d.Temporary = max(d.Temporary, s.Temporary.Load()) }() // a file may grow or go meanwhile
 	d.NoInodes = directory.LacksInodes(s.fs, s.settings.DataDir, space.ReservedInodes)
 	if usage, err := directory.Usage(s.fs, s.settings.DataDir); err == nil {
 		d.Known, d.Free, d.Manifest = true, int64(usage.AvailBytes), db.ManifestRoom()

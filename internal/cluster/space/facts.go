@@ -75,6 +75,9 @@ type Disk struct {
 	// Expiry leaves room for what the store has yet to flush, and Floor beyond that.
 	Unflushed, Floor int64
 
+	// Temporary is what the files of "snapshot save" take. That room comes back soon, so nothing is discarded for it.
+	Temporary int64
+
 	Applied uint64 // the measurement includes the entries up to this index
 }
 

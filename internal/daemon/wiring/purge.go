@@ -34,6 +34,7 @@ func (m *Core) Purge(ctx context.Context) (purged maintenance.Purged, holders []
 	for _, dir := range []struct{ path, what string }{
 		{m.dir.SpoolDir(), "changes that wait for the archive"},
 		{m.dir.ScratchDir(), "snapshots that are being sent, or changes of a followed cluster"},
+		{m.dir.SpareScratchDir(), "snapshots that are being sent"},
 	} {
 		if dir.path != "" && m.hasFiles(dir.path) {
 			add("%s, with %s", dir.path, dir.what)

@@ -164,7 +164,8 @@ type Options struct {
 	WALDir string
 	// Keys open an encrypted directory, and encrypt a new one.
 	Keys KeyOptions
-	// ScratchDir, if not empty, is where an encrypted directory keeps its plain temporary files.
+	// ScratchDir, if not empty, is where an encrypted directory keeps its plain temporary files. A plain one keeps
+	// there what does not fit on its own disk.
 	ScratchDir string
 }
 

@@ -13,7 +13,8 @@ import (
 
 // An encrypted directory must not hold temporary files in etcd's format, because they are plain. They go to
 // Options.ScratchDir, which other members may share. Each process has a folder of its own there and holds the lock
-// in it. So a folder whose lock is free was left by a process that was killed.
+// in it. So a folder whose lock is free was left by a process that was killed. A plain directory gets such a folder
+// too, for files that do not fit on its own disk.
 
 const scratchPrefix = "holdfast-scratch-"
 
@@ -30,8 +31,17 @@ func (d *Dir) ScratchDir() string {
 	return d.fs.PathJoin(d.scratchFolder, scratchName)
 }
 
-// openScratch removes the temporary folders that killed processes have left in --scratch-dir. An encrypted data
-// directory must not hold unencrypted temporary files, so for one it creates and locks a new folder there.
+// SpareScratchDir is like ScratchDir, for the files that do not fit there. It is in Options.ScratchDir. The result is
+// "" if there is no such directory, or if ScratchDir returns it.
+func (d *Dir) SpareScratchDir() string {
+	if d.Encrypted() || d.scratchLock == nil {
+		return ""
+	}
+	return d.fs.PathJoin(d.scratchFolder, scratchName)
+}
+
+// openScratch removes the temporary folders that killed processes have left in --scratch-dir, and creates and locks a
+// new one. Only an encrypted data directory cannot do without it.
 func (d *Dir) openScratch() (err error) {
 	parent := d.options.ScratchDir
 	if parent == "" {
@@ -44,13 +54,14 @@ func (d *Dir) openScratch() (err error) {
 			d.removeIfAbandoned(d.fs.PathJoin(parent, name))
 		}
 	}
-	if !d.Encrypted() {
-		return nil
-	}
 	for range 3 { // another process may remove the folder before it is locked
 		if err = d.takeScratch(d.fs.PathJoin(parent, scratchPrefix+rand.Text())); err == nil {
 			return nil
 		}
+	}
+	if !d.Encrypted() {
+		d.warn("--scratch-dir is not used, because no folder can be made in it: %v.", err)
+		return nil
 	}
 	return fmt.Errorf("make a folder in --scratch-dir: %w", err)
 }

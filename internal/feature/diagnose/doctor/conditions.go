@@ -72,6 +72,9 @@ var clusterConditions = []condition{
 		"Find the application that adds the keys, or raise --quota-backend-bytes.", nil},
 	{"growing-prefix", Warning, "Space is short, and {prefix} has recently grown most: by about {size}.",
 		"Check the application that writes there. \"holdfast du\" shows what takes the space.", nil},
+	{"snapshot-save-no-room", Warning,
+		"For \"snapshot save\", the member at {endpoint} needs about {room} more on its disk or in --scratch-dir.",
+		"Free disk space, or give the member a --scratch-dir with more room. \"holdfast backup\" needs no such room.", nil},
 	{"terms-differ", Warning, "The members are in different terms: {terms}.",
 		"An election is under way, or a member is cut off from the others: check that every member reaches the peer " +
 			"URLs of all others.", nil},

@@ -63,6 +63,7 @@ type metrics struct {
 	electionTimeout                    maybe[time.Duration]
 
 	freeBytes, diskBytes, reserve, liveBytes, quota maybe[int64]
+	snapshotSaveLacks                               maybe[int64]
 	setAside, uncovered, reclaimLacks, pinned       maybe[int64]
 	keptNames, mergeRoom                            maybe[int64]
 	snapshotLacks, removedBytes                     maybe[int64]
@@ -163,6 +164,8 @@ func readMetrics(s samples) metrics {
 		compactsByTime:  s.flag("holdfast_setting", "name", "auto-compaction-retention"),
 		electionTimeout: s.duration("holdfast_setting", "name", "election-timeout"),
 		reserve:         s.integer("holdfast_setting", "name", "min-free-bytes"),
+
+		snapshotSaveLacks: s.integer("holdfast_snapshot_save_missing_bytes"),
 
 		freeBytes:       s.integer("holdfast_disk_free_bytes"),
 		diskBytes:       s.integer("holdfast_disk_total_bytes"),

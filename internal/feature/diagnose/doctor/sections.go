@@ -34,6 +34,7 @@ var sections = []struct {
 		"no-format-file", "store-without-log", "log-without-store", "directory-incomplete"}},
 	{"operations/disk-space.md#one-members-disk-is-full", []string{
 		"member-disk-full", "newcomer-disk-full", "directory-disk-full"}},
+	{"operations/disk-space.md#room-for-snapshot-save", []string{"snapshot-save-no-room"}},
 	{"operations/disk-space.md#no-room-for-a-snapshot", []string{"keyless-mark"}},
 	{"operations/disk-space.md#the-disk-is-full", []string{
 		"alarm-no-space", "reclaim-blocked", "disk-filling", "growing-prefix", "history-fills-disk",

@@ -1,0 +1,104 @@
+package daemon
+
+import (
+	"errors"
+	"fmt"
+	"math"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"holdfast/internal/cluster/space"
+	"holdfast/internal/lib/directory"
+	"holdfast/internal/lib/platform"
+	"holdfast/internal/lib/shell"
+)
+
+// scratchPlace is a directory for the temporary file of a snapshot. It decides how much of its disk the file may take.
+type scratchPlace struct {
+	fs  vfs.FS
+	dir string // it need not exist, but its parent does
+	// These are set if dir is on the disk of the data directory.
+	verdict func() space.Verdict
+	reserve int64
+}
+
+// scratchPlaces returns the member's directory for temporary files. A plain member also gets --scratch-dir if that is
+// on another disk. It comes second, because the packages and the image put it into memory.
+func (m *Member) scratchPlaces() []scratchPlace {
+	dir := m.core.Dir()
+	place := func(path string) scratchPlace {
+		p := scratchPlace{fs: m.fs, dir: path}
+		data, dataErr := m.fs.Stat(dir.Path())
+		parent, parentErr := m.fs.Stat(m.fs.PathDir(path))
+		if dataErr != nil || parentErr != nil || platform.SameDevice(data, parent) {
+			p.verdict, p.reserve = m.node.Space.Verdict, int64(m.scratchReserve)
+		}
+		return p
+	}
+	places := []scratchPlace{place(dir.ScratchDir())}
+	if spare := dir.SpareScratchDir(); spare != "" {
+		if p := place(spare); p.verdict == nil {
+			places = append(places, p)
+		}
+	}
+	return places
+}
+
+// On another disk, a sixteenth stays free for other programs, but no more than maxOtherReserve. It may be /run.
+const (
+	otherReserveShare = 16
+	maxOtherReserve   = 64 << 20
+)
+
+// On the disk of the data directory, a quarter of the reserve stays free on top of it, for the writes that go on.
+const writesShare = 4
+
+// keeps returns how much of a disk of diskBytes must stay free. On the disk of the data directory, that is what the
+// member needs to accept writes: all that is set aside, and the reserve.
+func (p scratchPlace) keeps(diskBytes int64) int64 {
+	if p.verdict == nil {
+		return min(diskBytes/otherReserveShare, maxOtherReserve)
+	}
+	// Beside Spare, the free space has two reserves and all that is set aside. Without a measurement it has no figures.
+	v := p.verdict()
+	setAside := max(v.Remainder+v.SetAside-v.Spare, 2*p.reserve) - 2*p.reserve
+	return setAside + p.reserve + p.reserve/writesShare
+}
+
+// errNoSpace is the error if there is too little disk space for a snapshot.
+var errNoSpace = errors.New("not enough disk space to create a snapshot")
+
+// check returns an error unless the file may grow by this many bytes, to fileBytes. It measures the disk each time,
+// because the store and other programs write there too.
+func (p scratchPlace) check(fileBytes, bytes int64) error {
+	parent := p.fs.PathDir(p.dir)
+	usage, err := directory.Usage(p.fs, parent)
+	if errors.Is(err, vfs.ErrUnsupported) {
+		return nil // the file system does not report its size
+	}
+	if err != nil {
+		return fmt.Errorf("check the free disk space: %w", err)
+	}
+	if kept := p.keeps(int64(usage.TotalBytes)); int64(usage.AvailBytes)-bytes < kept {
+		return fmt.Errorf("%w: its temporary file needs at least %s in %s, where %s must stay free",
+			errNoSpace, shell.Size(fileBytes), parent, shell.Size(kept))
+	}
+	return nil
+}
+
+// lacks returns how much more must be free for a file of this size. It is 0 if that is unknown. For the disk of the
+// data directory it uses the last measurement, so that /metrics answers while that disk stalls.
+func (p scratchPlace) lacks(fileBytes int64) int64 {
+	if p.verdict != nil {
+		v := p.verdict()
+		if measured := v.Spare != math.MaxInt64 && (v.Spare != 0 || v.Remainder != 0); !measured {
+			return 0
+		}
+		return max(0, fileBytes+p.keeps(0)-v.Remainder-v.SetAside)
+	}
+	usage, err := directory.Usage(p.fs, p.fs.PathDir(p.dir))
+	if err != nil {
+		return 0
+	}
+	return max(0, fileBytes+p.keeps(int64(usage.TotalBytes))-int64(usage.AvailBytes))
+}

@@ -1,0 +1,47 @@
+package daemon
+
+import (
+	"errors"
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"holdfast/internal/cluster/space"
+)
+
+// diskWithFree reports a fixed amount of free space.
+type diskWithFree struct {
+	vfs.FS
+	free int64
+}
+
+func (d diskWithFree) GetDiskUsage(string) (vfs.DiskUsage, error) {
+	return vfs.DiskUsage{AvailBytes: uint64(d.free), TotalBytes: 1 << 30}, nil
+}
+
+// A snapshot's file is refused exactly if the disk would then be within a quarter of the reserve of refusing writes.
+// The warning names exactly what the check lacks.
+func TestRoomOfASnapshot(t *testing.T) {
+	const reserve = 800
+	verdictAt := func(free int64) space.Verdict {
+		return space.Decide(&space.Facts{Disk: &space.Disk{
+			Known: true, Free: free, Reserve: reserve, Deletion: 500, Counted: true, Covered: true,
+		}})
+	}
+	for free := int64(0); free < 10*reserve; free += 50 {
+		place := func(free int64) scratchPlace {
+			verdict := func() space.Verdict { return verdictAt(free) }
+			return scratchPlace{fs: diskWithFree{vfs.NewMem(), free}, dir: "data/scratch", verdict: verdict, reserve: reserve}
+		}
+		for file := int64(50); file < 8*reserve; file += 50 {
+			harms := verdictAt(free - file - reserve/4).DiskFull
+			err, lacks := place(free).check(file, file), place(free).lacks(file)
+			if errors.Is(err, errNoSpace) != harms || lacks > 0 != harms {
+				t.Fatalf("a file of %d with %d free: %v, and it lacks %d", file, free, err, lacks)
+			}
+			if err := place(free+lacks).check(file, file); err != nil {
+				t.Fatalf("a file of %d with %d free, and the %d that it lacked: %v", file, free, lacks, err)
+			}
+		}
+	}
+}

@@ -1,0 +1,67 @@
+package e2e
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+)
+
+// TestRoomForSnapshotSaveIntegration saves a snapshot on a disk that is a third full. With less room than
+// the store takes, "status" warns, the snapshot fails without an alarm, and the advice helps.
+func TestRoomForSnapshotSaveIntegration(t *testing.T) {
+	c := startOnVolumes(t, fullDiskCase{"ext4", 1}, false)
+	m := c.Members[0]
+	// Two reserves of values that do not compress. With its log, the member takes a third of the disk.
+	c.leave(0, 7*c.reserve)
+	random, value := rand.NewChaCha8([32]byte{}), make([]byte, 1<<20)
+	for i := range 2 * c.reserve >> 20 {
+		_, _ = random.Read(value) // it never fails
+		_, err := c.client.Put(within(t), fmt.Sprint(i), string(value))
+		c.must(err)
+	}
+
+	file, endpoint := filepath.Join(t.TempDir(), "saved.db"), "--endpoints="+m.ClientURL()
+	awaitWarning := func(want bool) {
+		t.Helper()
+		c.until("status knows the room", func(context.Context) error {
+			r := run(t, "status", endpoint)
+			said := r.Stdout + r.Stderr
+			if strings.Contains(said, "--scratch-dir") != want {
+				return errors.New(said)
+			}
+			return nil
+		})
+	}
+	saves := func() {
+		t.Helper()
+		awaitWarning(false)
+		mustPrint(t, run(t, "snapshot", "save", file, endpoint), 0)
+		mustPrint(t, run(t, "snapshot", "status", file), 0)
+	}
+	c.must(m.Stop(syscall.SIGTERM)) // which flushes, so that the store takes no more room later
+	c.must(m.Start())
+	c.must(m.Ready(within(t)))
+	saves()
+
+	c.leave(0, 3*c.reserve)
+	awaitWarning(true)
+	mustPrint(t, run(t, "snapshot", "save", file, endpoint), 5, "not enough disk space", "--scratch-dir")
+	if left, err := os.ReadDir(filepath.Join(m.Dir, "scratch")); err != nil || len(left) > 0 {
+		t.Errorf("the temporary files are %v, %v", left, err)
+	}
+	if strings.Contains(m.Log(), "free disk space is below --min-free-bytes") {
+		t.Error("the snapshot has taken the reserve")
+	}
+
+	c.must(m.Stop(syscall.SIGTERM))
+	m.Flags = append(m.Flags, "--scratch-dir="+t.TempDir())
+	c.must(m.Start())
+	c.must(m.Ready(within(t)))
+	saves()
+}
