@@ -16,6 +16,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/status"
 
 	"holdfast/internal/cli/cmdline"
@@ -46,7 +47,8 @@ func snapshotSaveCommand(f *connect.Program) *cobra.Command {
 		Long: `Save a snapshot of one member as a file in etcd's format, which etcd's tools check and restore as well.
 
 The file gets its final name when it is complete, checked and synced; until then its name ends in ".part". It may take as
-long as it needs, unless --command-timeout is given.
+long as it needs, unless --command-timeout is given. Under the name holdfast, it fails if it cannot connect to the
+member within 5 seconds, or within --command-timeout. Under the name etcdctl it waits for the member, as etcdctl does.
 
 The filename - means standard output, as in "kubectl exec POD -- holdfast snapshot save - > backup.db". The output is
 complete only if the exit code is 0.
@@ -121,10 +123,13 @@ func saveSnapshot(ctx context.Context, c *connect.Connector, cmd *cobra.Command,
 	var noQuorum error
 	receive := func(w io.Writer) error {
 		return c.FailFast(ctx, client, func(ctx context.Context) (err error) {
+			if err := awaitMember(ctx, cmd, client, c.Timeout); err != nil {
+				return err
+			}
 			if terminal.IsHoldfast(cmd) {
 				noQuorum = catchUp(ctx, client, c.Timeout)
 			}
-			version, err = receiveSnapshot(ctx, client, w, progress)
+			version, err = receiveSnapshot(ctx, client, grpc.WaitForReady(!terminal.IsHoldfast(cmd)), w, progress)
 			return err
 		})
 	}
@@ -184,10 +189,30 @@ func (e *staleError) Error() string {
 		"Its snapshot is complete, but may lack acknowledged writes, and went to %s", e.cause, e.savedTo)
 }
 
+// awaitMember waits for a connection. Under the name holdfast it gives up after timeout, as other commands do. Scripts
+// may rely on etcdctl's endless wait, so under other names it only says why nothing happens.
+func awaitMember(ctx context.Context, cmd *cobra.Command, client *clientv3.Client, timeout time.Duration) error {
+	conn := client.ActiveConnection()
+	// The call has the connection made, and logs why that fails. The snapshot reports any error of the member.
+	ask := func(ctx context.Context) {
+		_, _ = pb.NewMaintenanceClient(conn).Status(ctx, &pb.StatusRequest{}, grpc.WaitForReady(true))
+	}
+	limited, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	if ask(limited); limited.Err() == nil || conn.GetState() == connectivity.Ready {
+		return nil
+	}
+	if terminal.IsHoldfast(cmd) || ctx.Err() != nil {
+		return limited.Err()
+	}
+	cmdline.Warn(cmd, "No answer from %s yet. The command waits for it; --command-timeout limits that.",
+		client.Endpoints()[0])
+	ask(ctx)
+	return ctx.Err()
+}
+
 // catchUp makes a linearizable read. If that succeeds, a snapshot of the member has all writes acknowledged so far.
 func catchUp(ctx context.Context, client *clientv3.Client, timeout time.Duration) error {
-	// The wait for a member that is restarting must not count as a lack of quorum. The snapshot reports any error.
-	_, _ = pb.NewMaintenanceClient(client.ActiveConnection()).Status(ctx, &pb.StatusRequest{}, grpc.WaitForReady(true))
 	if deadline, limited := ctx.Deadline(); limited {
 		timeout = time.Until(deadline) / 2 // the rest is for the snapshot
 	}
@@ -211,8 +236,10 @@ func removeAbandoned(path string) {
 }
 
 // receiveSnapshot copies the stream into w and checks that it ends with the checksum of the data before it.
-func receiveSnapshot(ctx context.Context, client *clientv3.Client, w io.Writer, progress *terminal.Progress) (version string, err error) {
-	stream, err := pb.NewMaintenanceClient(client.ActiveConnection()).Snapshot(ctx, &pb.SnapshotRequest{}, grpc.WaitForReady(true))
+func receiveSnapshot(
+	ctx context.Context, client *clientv3.Client, wait grpc.CallOption, w io.Writer, progress *terminal.Progress,
+) (version string, err error) {
+	stream, err := pb.NewMaintenanceClient(client.ActiveConnection()).Snapshot(ctx, &pb.SnapshotRequest{}, wait)
 	if err != nil {
 		return "", clientv3.ContextError(ctx, err)
 	}
