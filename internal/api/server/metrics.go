@@ -2,10 +2,13 @@ package server
 
 import (
 	"errors"
+	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 
 	"github.com/prometheus/client_golang/prometheus"
+	dto "github.com/prometheus/client_model/go"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -104,19 +107,59 @@ func (s *Server) handlingTimes() prometheus.Collector {
 	return times
 }
 
-// reportMetrics reports the counters of the server.
-func (s *Server) reportMetrics(r metric.Report) {
-	counter := func(d *prometheus.Desc, n uint64, labels ...string) {
-		r <- prometheus.MustNewConstMetric(d, prometheus.CounterValue, float64(n), labels...)
+// counterSeries shows one counter of a method as a prometheus.Metric.
+type counterSeries struct {
+	desc   *prometheus.Desc
+	labels []*dto.LabelPair // read-only
+	count  *atomic.Uint64
+}
+
+func (c *counterSeries) Desc() *prometheus.Desc { return c.desc }
+
+func (c *counterSeries) Write(out *dto.Metric) error {
+	out.Label, out.Counter = c.labels, &dto.Counter{Value: new(float64(c.count.Load()))}
+	return nil
+}
+
+// counterSeries returns the series of all methods' counters. They are three quarters of all series, so their labels are
+// made once, and equal labels share their memory.
+func (s *Server) counterSeries() (all []counterSeries) {
+	pairs := map[[2]string]*dto.LabelPair{}
+	add := func(d *prometheus.Desc, count *atomic.Uint64, values ...string) {
+		labels := prometheus.MakeLabelPairs(d, values)
+		for i, l := range labels {
+			pair := [2]string{l.GetName(), l.GetValue()}
+			if pairs[pair] == nil {
+				pairs[pair] = l
+			}
+			labels[i] = pairs[pair]
+		}
+		all = append(all, counterSeries{d, labels, count})
+	}
+	for _, m := range s.methods {
+		add(startedDesc, &m.counts.started, m.kind, m.service, m.name)
+		add(receivedDesc, &m.counts.received, m.kind, m.service, m.name)
+		add(sentDesc, &m.counts.sent, m.kind, m.service, m.name)
+		for code := range m.counts.handled {
+			add(handledDesc, &m.counts.handled[code], m.kind, m.service, m.name, codes.Code(code).String())
+		}
+	}
+	// The registry sorts what it gathers, which is quick if that is sorted already.
+	slices.SortFunc(all, func(a, b counterSeries) int {
+		return slices.CompareFunc(a.labels, b.labels, func(a, b *dto.LabelPair) int {
+			return strings.Compare(a.GetValue(), b.GetValue())
+		})
+	})
+	return all
+}
+
+// reportMetrics reports the counters of the server. series is the result of counterSeries.
+func (s *Server) reportMetrics(r metric.Report, series []counterSeries) {
+	for i := range series {
+		r <- &series[i]
 	}
 	for _, m := range s.methods {
 		m.requestTimes.report(r)
-		counter(startedDesc, m.counts.started.Load(), m.kind, m.service, m.name)
-		counter(receivedDesc, m.counts.received.Load(), m.kind, m.service, m.name)
-		counter(sentDesc, m.counts.sent.Load(), m.kind, m.service, m.name)
-		for code := range m.counts.handled {
-			counter(handledDesc, m.counts.handled[code].Load(), m.kind, m.service, m.name, codes.Code(code).String())
-		}
 	}
 	r.Counter("etcd_network_client_grpc_received_bytes_total", "The total number of bytes received from grpc clients.", float64(s.codec.received.Load()))
 	r.Counter("etcd_network_client_grpc_sent_bytes_total", "The total number of bytes sent to grpc clients.", float64(s.codec.sent.Load()))

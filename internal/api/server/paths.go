@@ -5,14 +5,17 @@ import (
 	"net/http"
 	"net/http/pprof"
 
+	"github.com/klauspost/compress/gzhttp"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 )
 
 // installPaths adds the server's own HTTP paths to the ports.
 func (s *Server) installPaths() {
+	// promhttp's own gzip is several times slower, and would take a quarter of a scrape's time.
+	metrics := gzhttp.GzipHandler(promhttp.HandlerFor(s.registry, promhttp.HandlerOpts{DisableCompression: true}))
 	for _, mux := range []*http.ServeMux{s.Ports.API, s.Ports.Probes} {
 		s.health.install(mux)
-		mux.Handle("/metrics", promhttp.HandlerFor(s.registry, promhttp.HandlerOpts{}))
+		mux.Handle("/metrics", metrics)
 	}
 	mux := s.Ports.API
 	mux.HandleFunc("/version", getOnly(serveVersion))

@@ -219,7 +219,8 @@ func New(n Node, o Options) *Server {
 	if o.Settings.Metrics == "extensive" {
 		s.registry.MustRegister(s.handlingTimes())
 	}
-	metric.Collect(s.registry, s.reportMetrics)
+	series := sync.OnceValue(s.counterSeries)
+	metric.Collect(s.registry, func(r metric.Report) { s.reportMetrics(r, series()) })
 	return s
 }
 
