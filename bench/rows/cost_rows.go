@@ -33,7 +33,8 @@ const costGroup = "cost"
 // These are the marks for the CPU time of a workload, as ratios to etcd's.
 const (
 	usual     = 1.1
-	fromIndex = 2 // etcd answers from its index in memory, or copies its file
+	fromIndex = 2   // etcd answers from its index in memory
+	fromFile  = 1.5 // etcd copies its file
 )
 
 // often stands for as many times as take the server about half a second of CPU time. What it does when idle then hardly counts.
@@ -57,15 +58,24 @@ var (
 		{"stream a quarter", usual, often, (*dataset).stream},
 		{"last keys", usual, often, ranging(&pb.RangeRequest{Limit: 10, SortOrder: pb.RangeRequest_DESCEND})},
 		{"get", usual, often, (*dataset).get},
+		{"128 gets", usual, often, (*dataset).getTogether},
 		{"replay a quarter", usual, 1, (*dataset).replay},
 		{"resume watches", usual, 1, (*dataset).resume},
 		{"hash", usual, often, (*dataset).hash},
-		{"snapshot", fromIndex, 1, (*dataset).snapshot},
+		{"snapshot", fromFile, 1, (*dataset).snapshot},
 		{"overwrite a fifth", usual, 1, func(d *dataset) error { return d.put("/bench/", d.keys/5, 0) }},
 		{"compact", usual, 1, (*dataset).compact},
 		{"defragment", usual, 1, calling("Maintenance/Defragment", &pb.DefragmentRequest{})},
 		{"compare and put", usual, 100, (*dataset).update},
 		{"delete prefix", fromIndex, 1, func(d *dataset) error { return d.remove("/bench/") }},
+	}
+	// smallWorkloads read many small values, so that the work for each key counts.
+	smallWorkloads = []workload{
+		{"load", 0, 1, (*dataset).rewrite},
+		{"128 gets", usual, often, (*dataset).getTogether},
+		{"replay a quarter", usual, 1, (*dataset).replay},
+		{"hash", usual, often, (*dataset).hash},
+		{"snapshot", fromFile, 1, (*dataset).snapshot},
 	}
 	// scanWorkloads scan keys whose values are a little too small for blob files, or just large enough.
 	scanWorkloads = []workload{
@@ -151,6 +161,7 @@ func costRows() []row {
 			row{name: "cost-" + name + "-tenth", measure: costs(workloads, 10*divisor, sizes), extra: true},
 			row{name: "cost-" + name, measure: costs(workloads, divisor, sizes), extra: true})
 	}
+	add("44B", smallWorkloads, 12, 44)
 	add("1kB", valueWorkloads, 1, 1000)
 	add("3kB", scanWorkloads, 1, 3000)
 	add("6kB", scanWorkloads, 1, 6000)
@@ -292,6 +303,17 @@ func (d *dataset) find(r *pb.RangeRequest) error {
 
 func (d *dataset) get() error {
 	return d.find(&pb.RangeRequest{Key: costKey("/bench/", rand.New(d.random).IntN(d.keys))})
+}
+
+// getTogether reads random keys in one transaction, as many as etcd allows.
+func (d *dataset) getTogether() error {
+	txn, random := new(pb.TxnRequest), rand.New(d.random)
+	for range 128 {
+		get := &pb.RangeRequest{Key: costKey("/bench/", random.IntN(d.keys))}
+		txn.Success = append(txn.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: get}})
+	}
+	_, err := d.Txn(d.ctx, txn)
+	return err
 }
 
 // update replaces a key that exists, as Kubernetes does.
