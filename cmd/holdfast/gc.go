@@ -6,6 +6,8 @@ import (
 	"runtime/debug"
 	"runtime/metrics"
 	"time"
+
+	"holdfast/internal/lib/latecollect"
 )
 
 // By default, the Go runtime starts a garbage collection when the heap has doubled. This wastes
@@ -32,6 +34,7 @@ func tuneCollector(ctx context.Context, garbage int64) {
 	if os.Getenv("GOGC") != "" {
 		return
 	}
+	latecollect.End()
 	tick := time.NewTicker(collectorInterval)
 	defer tick.Stop()
 	heap := []metrics.Sample{

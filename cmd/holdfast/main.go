@@ -61,18 +61,29 @@ func run(args []string) int {
 	case strings.HasPrefix(rest[0], "-"):
 		return serve("holdfast", rest)
 	}
-	root := rootCommand()
+	root := rootFor(rest[0])
 	root.SetArgs(rest)
 	err := root.Execute()
 	if err != nil {
-		printHints(os.Stderr, root, rest, err)
+		printHints(os.Stderr, rootCommand(), rest, err)
 	}
 	return cmdline.ExitCode(err)
 }
 
-// rootCommand returns all commands of the program holdfast.
-func rootCommand() *cobra.Command {
-	root := &cobra.Command{
+// rootFor returns the program holdfast with at least the command of this name. To build all commands would take a good
+// part of a short one's time.
+func rootFor(name string) *cobra.Command {
+	root := emptyRoot()
+	if !client.AddOnly(name, root, version, admin.OpenArchive) {
+		return rootCommand()
+	}
+	cmdline.RejectUnknownCommands(root)
+	return root
+}
+
+// emptyRoot returns the program holdfast without commands.
+func emptyRoot() *cobra.Command {
+	return &cobra.Command{
 		Use:   "holdfast",
 		Short: "A distributed, reliable key-value store with the etcd v3 API: server, client and admin tool.",
 		Long: "Holdfast is a distributed, reliable key-value store with the etcd v3 API.\n\n" +
@@ -80,6 +91,11 @@ func rootCommand() *cobra.Command {
 		SilenceUsage:  true,
 		SilenceErrors: true,
 	}
+}
+
+// rootCommand returns all commands of the program holdfast.
+func rootCommand() *cobra.Command {
+	root := emptyRoot()
 	root.AddCommand(serveCommand(), devCommand(), recoverCommand())
 	root.AddCommand(proxies()...)
 	client.AddTo(root, version, admin.OpenArchive)

@@ -62,7 +62,7 @@ type lostProtection struct {
 func misspeltProtections(environ []string) (lost []lostProtection) {
 	for _, pair := range slices.Sorted(slices.Values(environ)) {
 		variable, value, _ := strings.Cut(pair, "=")
-		known := slices.ContainsFunc(table, func(s Setting) bool { return slices.Contains(s.Environment(), variable) })
+		known := slices.ContainsFunc(table(), func(s Setting) bool { return slices.Contains(s.Environment(), variable) })
 		if known || withoutLineEnd(value) == "" || isServiceVariable(variable, value) {
 			continue
 		}

@@ -20,7 +20,7 @@ func acceptLikeEtcd(values map[string]rawValue) (warnings []Warning) {
 		v.text = text
 		values[name] = v
 	}
-	for _, s := range table {
+	for _, s := range table() {
 		if v := values[s.Name]; v.source != FromDefault {
 			if text := s.intoRange(v.text); text != "" {
 				replace(s.Name, text, "it must be "+s.allowed())
@@ -75,7 +75,7 @@ func acceptLikeEtcd(values map[string]rawValue) (warnings []Warning) {
 		}
 	}
 
-	usesTLS := slices.ContainsFunc(table, func(s Setting) bool {
+	usesTLS := slices.ContainsFunc(table(), func(s Setting) bool {
 		text := values[s.Name].text
 		return strings.Contains(text, "https://") || strings.Contains(text, "unixs:") || s.Name == "discovery-srv" && text != ""
 	})

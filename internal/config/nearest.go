@@ -49,7 +49,7 @@ func unknownVariable(variable string) Warning {
 // nearest returns the setting whose name is most similar, or "" if none is similar enough.
 func nearest(name string) string {
 	var names []string
-	for _, s := range table {
+	for _, s := range table() {
 		names = append(names, s.Name)
 	}
 	return suggest.Nearest(name, names)

@@ -261,7 +261,7 @@ func scanEnvironment(environ []string, flags map[string]rawValue) (map[string]ra
 	}
 	env := map[string]rawValue{}
 	var warnings []Warning
-	for _, s := range table {
+	for _, s := range table() {
 		winner := ""
 		if _, ok := flags[s.Name]; ok {
 			winner = "--" + s.Name

@@ -295,8 +295,8 @@ func TestTable(t *testing.T) {
 			t.Errorf("--%s is in the table and in the list of what is refused", s.Name)
 		}
 	}
-	if len(seen) != len(table) {
-		t.Errorf("%d rows in the table, %d in the sections", len(table), len(seen))
+	if len(seen) != len(table()) {
+		t.Errorf("%d rows in the table, %d in the sections", len(table()), len(seen))
 	}
 }
 

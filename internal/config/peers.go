@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 
 	"holdfast/internal/lib/charset"
 )
@@ -77,7 +78,9 @@ func decodePeers(text string) (peers []Peer, complaint string) {
 	return peers, ""
 }
 
-var hostName = regexp.MustCompile(`^[A-Za-z0-9_]([A-Za-z0-9_.-]{0,252})$`)
+var hostName = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`^[A-Za-z0-9_]([A-Za-z0-9_.-]{0,252})$`)
+})
 
 // decodePeer reads one item of a list of members.
 func decodePeer(item string) (p Peer, complaint string) {
@@ -95,7 +98,7 @@ func decodePeer(item string) (p Peer, complaint string) {
 		host, port = strings.TrimSuffix(strings.TrimPrefix(address, "["), "]"), "2380"
 	}
 	ip := net.ParseIP(host)
-	if n, err := strconv.Atoi(port); err != nil || n < 2 || n > 65535 || strconv.Itoa(n) != port || ip == nil && !hostName.MatchString(host) || ip.IsUnspecified() {
+	if n, err := strconv.Atoi(port); err != nil || n < 2 || n > 65535 || strconv.Itoa(n) != port || ip == nil && !hostName().MatchString(host) || ip.IsUnspecified() {
 		return p, fmt.Sprintf("must have items such as 10.0.0.1, host:2380 or name=https://host:2380, at which others reach a member (%q is invalid)", item)
 	}
 	p = Peer{Name: strings.TrimSpace(name), Named: named, URL: url.URL{Scheme: "https", Host: net.JoinHostPort(host, port)}}

@@ -3,6 +3,7 @@ package config
 import (
 	"slices"
 	"strings"
+	"sync"
 
 	"holdfast/internal/lib/invariant"
 )
@@ -116,29 +117,38 @@ func (s Setting) Description() string {
 }
 
 // Flags returns the table in the order of the help. The caller may change the slice.
-func Flags() []Setting { return slices.Clone(table) }
+func Flags() []Setting { return slices.Clone(table()) }
 
-// table has the rows of all settings without their fields, and rowByName their positions.
-var table, rowByName = func() ([]Setting, map[string]int) {
-	rows, byName := new(Config).settings(), map[string]int{}
+// table returns the rows of all settings without their fields. Most commands never need it.
+var table = sync.OnceValue(func() []Setting {
+	rows := new(Config).settings()
 	for i := range rows {
-		rows[i].field, byName[rows[i].Name] = nil, i
+		rows[i].field = nil
 	}
-	return rows, byName
-}()
+	return rows
+})
+
+// rowByName returns the positions in table.
+var rowByName = sync.OnceValue(func() map[string]int {
+	byName := map[string]int{}
+	for i, s := range table() {
+		byName[s.Name] = i
+	}
+	return byName
+})
 
 // lookup returns the row of table that has a name.
 func lookup(name string) (Setting, bool) {
-	i, ok := rowByName[name]
+	i, ok := rowByName()[name]
 	if !ok {
 		return Setting{}, false
 	}
-	return table[i], true
+	return table()[i], true
 }
 
 // setting returns the row of a name that the table has, with its field in c.
 func (c *Config) setting(name string) Setting {
-	i, ok := rowByName[name]
+	i, ok := rowByName()[name]
 	invariant.Check(ok, "there is no setting %s", name)
 	return c.settings()[i]
 }

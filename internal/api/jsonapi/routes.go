@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -51,24 +52,27 @@ func etcdRoute(path string, service, method protoreflect.Name) route {
 	return routeOf(path, pb.File_rpc_proto.Services().ByName(service).Methods().ByName(method))
 }
 
-// etcdRoutes replace handlers of the library.
-var etcdRoutes = []route{
-	// These answers grow with the store. The library would hold one several times: encoded, decoded, and as JSON.
-	etcdRoute("/v3/kv/range", "KV", "Range"),
-	etcdRoute("/v3/kv/txn", "KV", "Txn"),
-	etcdRoute("/v3/kv/deleterange", "KV", "DeleteRange"),
-	etcdRoute("/v3/lease/timetolive", "Lease", "LeaseTimeToLive"),
-	etcdRoute("/v3/kv/lease/timetolive", "Lease", "LeaseTimeToLive"),
-	etcdRoute("/v3/lease/leases", "Lease", "LeaseLeases"),
-	etcdRoute("/v3/kv/lease/leases", "Lease", "LeaseLeases"),
-	// If JSON in a stream of requests cannot be decoded, the library leaves the client waiting for ever.
-	etcdRoute("/v3/watch", "Watch", "Watch"),
-	etcdRoute("/v3/lease/keepalive", "Lease", "LeaseKeepAlive"),
-}
+// etcdRoutes returns the routes that replace handlers of the library. They need all descriptors of etcd's API, which a
+// command of the client need not decode.
+var etcdRoutes = sync.OnceValue(func() []route {
+	return []route{
+		// These answers grow with the store. The library would hold one several times: encoded, decoded, and as JSON.
+		etcdRoute("/v3/kv/range", "KV", "Range"),
+		etcdRoute("/v3/kv/txn", "KV", "Txn"),
+		etcdRoute("/v3/kv/deleterange", "KV", "DeleteRange"),
+		etcdRoute("/v3/lease/timetolive", "Lease", "LeaseTimeToLive"),
+		etcdRoute("/v3/kv/lease/timetolive", "Lease", "LeaseTimeToLive"),
+		etcdRoute("/v3/lease/leases", "Lease", "LeaseLeases"),
+		etcdRoute("/v3/kv/lease/leases", "Lease", "LeaseLeases"),
+		// If JSON in a stream of requests cannot be decoded, the library leaves the client waiting for ever.
+		etcdRoute("/v3/watch", "Watch", "Watch"),
+		etcdRoute("/v3/lease/keepalive", "Lease", "LeaseKeepAlive"),
+	}
+})
 
 // isClientStream reports whether the body of a request to path is a stream of messages.
 func isClientStream(path string) bool {
-	return slices.ContainsFunc(etcdRoutes, func(r route) bool { return r.form == duplex && r.path == path })
+	return slices.ContainsFunc(etcdRoutes(), func(r route) bool { return r.form == duplex && r.path == path })
 }
 
 // holdfastServices are Holdfast's own services that are available as JSON. A path has the names of the service
@@ -87,7 +91,7 @@ func (g *Gateway) registerRoutes() error {
 			routes = append(routes, routeOf(prefix+strings.ToLower(string(service.Name())+"/"+string(m.Name())), m))
 		}
 	}
-	for _, r := range append(routes, etcdRoutes...) {
+	for _, r := range append(routes, etcdRoutes()...) {
 		err = errors.Join(err, g.mux.HandlePath(http.MethodPost, r.path, g.routeHandler(r)))
 	}
 	return err

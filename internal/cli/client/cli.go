@@ -58,6 +58,31 @@ func AddTo(root *cobra.Command, v connect.Version, archives ...connect.OpenArchi
 		tenants.Command(f))
 	commands = append(commands, leases.OwnLockCommand(f), leases.UnlockCommand(f), leases.OwnElectCommand(f),
 		leases.RegisterCommand(f))
+	add(root, f, commands...)
+}
+
+// shortCommands are the commands that scripts run often and that end soon. None of them looks at other commands, and
+// package admin adds nothing to them.
+var shortCommands = map[string]func(*connect.Program) *cobra.Command{
+	"get": keyspace.GetCommand, "put": keyspace.PutCommand, "del": keyspace.DelCommand, "txn": keyspace.TxnCommand,
+	"watch": keyspace.WatchCommand, "ls": browse.LsCommand, "lease": leases.LeaseCommand,
+	"lock": leases.OwnLockCommand, "unlock": leases.UnlockCommand, "elect": leases.OwnElectCommand,
+	"endpoint": members.EndpointCommand, "member": members.MemberCommand, "alarm": maintenance.AlarmCommand,
+}
+
+// AddOnly is AddTo for the one command of this name. It returns false, and adds nothing, unless that is a short
+// command which works without the others.
+func AddOnly(name string, root *cobra.Command, v connect.Version, archives ...connect.OpenArchive) bool {
+	command, short := shortCommands[name]
+	if short {
+		f := &connect.Program{Version: v, Globals: &connect.Globals{}, Archives: archives}
+		add(root, f, command(f))
+	}
+	return short
+}
+
+// add adds commands to the program holdfast, with the client's flags.
+func add(root *cobra.Command, f *connect.Program, commands ...*cobra.Command) {
 	addCompletions(f, commands)
 	for _, c := range commands {
 		if cmdline.NeedsCluster(c) {

@@ -20,6 +20,9 @@ func CommandFirst(args []string) (ordered []string, ok bool) {
 
 // WithoutLeadingFlags returns args from the first one that is neither a flag of the client nor the value of one.
 func WithoutLeadingFlags(args []string) []string {
+	if len(args) == 0 || !strings.HasPrefix(args[0], "-") {
+		return args // without the work of defining the flags
+	}
 	flags := ClientFlags()
 	n := 0
 	for n < len(args) && strings.HasPrefix(args[n], "-") {

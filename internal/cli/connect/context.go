@@ -13,6 +13,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -30,11 +31,13 @@ import (
 var contextFlagNames = append(slices.Clone(connectionFlagNames), "user", "password", "auth-jwt-token")
 
 // contextName matches the names of contexts. They need no quotes in a shell.
-var contextName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_.@-]{0,63}$`)
+var contextName = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_.@-]{0,63}$`)
+})
 
 // ContextName returns name if a context can have it, and otherwise another.
 func ContextName(name string) string {
-	if contextName.MatchString(name) {
+	if contextName().MatchString(name) {
 		return name
 	}
 	return "cluster"
@@ -252,7 +255,7 @@ settings of a context. The contexts are in ~/.config/holdfast/contexts.yaml, whi
 
 // saveContext saves the flags of cmd. Paths become absolute, so that the context works in every directory.
 func saveContext(cmd *cobra.Command, all *contexts, name string) (err error) {
-	if !contextName.MatchString(name) {
+	if !contextName().MatchString(name) {
 		return cmdline.BadArguments("the name %q must have 1 to 64 letters, digits and the signs _.@-, and begin with a letter or digit", name)
 	}
 	saved := map[string]string{}
@@ -300,7 +303,7 @@ func listContexts(cmd *cobra.Command, _ []string) error {
 
 func completeContexts(*cobra.Command, []string, string) (found []string, _ cobra.ShellCompDirective) {
 	if all, err := readContexts(ContextsPath()); err == nil {
-		found = slices.DeleteFunc(slices.Sorted(maps.Keys(all.Saved)), func(name string) bool { return !contextName.MatchString(name) })
+		found = slices.DeleteFunc(slices.Sorted(maps.Keys(all.Saved)), func(name string) bool { return !contextName().MatchString(name) })
 	}
 	return found, cobra.ShellCompDirectiveNoFileComp
 }

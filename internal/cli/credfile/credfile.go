@@ -23,6 +23,7 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+	"sync"
 
 	"holdfast/internal/cli/keyfile"
 	"holdfast/internal/lib/tlsconf"
@@ -182,14 +183,16 @@ func explainJSON(text []byte, err error) error {
 	return errors.New("it must hold one JSON object, with the field connection")
 }
 
-var hostName = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9_.-]{0,253}$`)
+var hostName = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9_.-]{0,253}$`)
+})
 
 // address returns host:port. The error begins with the name of the field.
 func (h host) address() (string, error) {
 	name := strings.TrimSpace(h.Hostname)
 	if ip, err := netip.ParseAddr(strings.TrimSuffix(strings.TrimPrefix(name, "["), "]")); err == nil {
 		name = ip.String()
-	} else if !hostName.MatchString(name) {
+	} else if !hostName().MatchString(name) {
 		return "", errors.New("hostname must be a host name or an IP address, without a scheme or a port")
 	}
 	port, err := strconv.ParseUint(strings.Trim(string(h.Port), `" `), 10, 16)

@@ -17,6 +17,7 @@ import (
 	"fmt"
 	"regexp"
 	"strings"
+	"sync"
 
 	"go.yaml.in/yaml/v3"
 )
@@ -49,12 +50,14 @@ type Object struct {
 
 var (
 	protobufMagic = []byte("k8s\x00")
-	encrypted     = regexp.MustCompile(`^k8s:enc:([a-z]+:v\d+):([[:graph:]]{1,200}?):`)
+	encrypted     = sync.OnceValue(func() *regexp.Regexp {
+		return regexp.MustCompile(`^k8s:enc:([a-z]+:v\d+):([[:graph:]]{1,200}?):`)
+	})
 )
 
 // Decode returns a value as YAML. The error is ErrNoObject for a value that is not from Kubernetes.
 func Decode(value []byte, o Options) (Object, error) {
-	if m := encrypted.FindSubmatch(value); m != nil {
+	if m := encrypted().FindSubmatch(value); m != nil {
 		return Object{YAML: fmt.Sprintf("# Encrypted by kube-apiserver with the provider %s and the key %q. Only kube-apiserver can read it.\n", m[1], m[2])}, nil
 	}
 	var tree map[string]any

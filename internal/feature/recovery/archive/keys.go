@@ -24,7 +24,9 @@ const (
 )
 
 // keyName matches the name of a key object: the timeline, the number and id of the data key, a generation, and a unique suffix.
-var keyName = regexp.MustCompile(`^([0-9a-f]{16})-([0-9a-f]{8})-([0-9a-f]{16})-([0-9a-f]{8})-[0-9a-f]{8}$`)
+var keyName = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`^([0-9a-f]{16})-([0-9a-f]{8})-([0-9a-f]{16})-([0-9a-f]{8})-[0-9a-f]{8}$`)
+})
 
 // errKeyObjectsLost is the error for an encrypted file in a timeline that looks plain.
 var errKeyObjectsLost = errors.New(`the folder "keys" of its line is missing or empty`)
@@ -105,7 +107,7 @@ func (tl *Timeline) listKeyObjects(ctx context.Context) (objects []keyObject, er
 		return nil, fmt.Errorf("list the archive: %w", err)
 	}
 	for _, e := range entries {
-		if match := keyName.FindStringSubmatch(e.Name); match != nil {
+		if match := keyName().FindStringSubmatch(e.Name); match != nil {
 			numbers := parseHex([]string{match[2], match[4]})
 			o := keyObject{keyRef: keyRef{timeline: match[1], number: numbers[0]}, generation: numbers[1], path: tl.join(keysFolder + "/" + e.Name), size: e.Size}
 			_ = o.id.UnmarshalText([]byte(match[3])) // the pattern has matched

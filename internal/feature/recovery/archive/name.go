@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 
 	"holdfast/internal/lib/ident"
 )
@@ -35,14 +36,16 @@ func (f *File) Name() string {
 }
 
 var (
-	fileName     = regexp.MustCompile(`^([0-9a-f]{16})-([0-9a-f]{16})-([0-9a-f]{16})-([0-9a-f]{16})-([0-9a-z]+)$`)
+	fileName = sync.OnceValue(func() *regexp.Regexp {
+		return regexp.MustCompile(`^([0-9a-f]{16})-([0-9a-f]{16})-([0-9a-f]{16})-([0-9a-f]{16})-([0-9a-z]+)$`)
+	})
 	timelineName = regexp.MustCompile(`^[0-9a-f]{16}$`)
 )
 
 // parseFile parses a name as File.Name makes it, without the folder: revision and index of the start, the same of the end, and
 // the unique suffix. ok is false for any other name. Exactly the base backups start at the zero Position.
 func parseFile(level Level, name string, size int64) (f File, ok bool) {
-	match := fileName.FindStringSubmatch(name)
+	match := fileName().FindStringSubmatch(name)
 	if match == nil {
 		return f, false
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
+	"sync"
 	"time"
 
 	"holdfast/internal/lib/codec"
@@ -38,7 +39,9 @@ const (
 	maxRanges      = 1024 // in one record; older ones are left out
 )
 
-var progressName = regexp.MustCompile(`^([0-9a-f]{16})-([0-9a-f]{16})-([0-9a-f]{16})-([0-9a-z]+)$`)
+var progressName = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`^([0-9a-f]{16})-([0-9a-f]{16})-([0-9a-f]{16})-([0-9a-z]+)$`)
+})
 
 func (tl *Timeline) progressPath(p Progress) string {
 	return tl.join(fmt.Sprintf("%s/%016x-%016x-%016x-%s", progressFolder, uint64(p.End.Revision), uint64(p.End.Index), p.Time.UnixNano(), p.Writer))
@@ -75,7 +78,7 @@ func (tl *Timeline) ListProgress(ctx context.Context) (all []Progress, err error
 		return nil, fmt.Errorf("list the archive: %w", err)
 	}
 	for _, e := range entries {
-		if match := progressName.FindStringSubmatch(e.Name); match != nil {
+		if match := progressName().FindStringSubmatch(e.Name); match != nil {
 			numbers := parseHex(match[1:4])
 			all = append(all, Progress{Position{ident.Revision(numbers[0]), ident.Index(numbers[1])}, time.Unix(0, int64(numbers[2])).UTC(), match[4]})
 		}

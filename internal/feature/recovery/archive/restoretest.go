@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
+	"sync"
 	"time"
 
 	"holdfast/internal/lib/ident"
@@ -21,7 +22,9 @@ type RestoreTest struct {
 // restoreTestFolder is the folder of their results. A name has time, revision and duration, and the object the failure.
 const restoreTestFolder = "trials"
 
-var restoreTestName = regexp.MustCompile(`^([0-9a-f]{16})-([0-9a-f]{16})-([0-9a-f]{16})$`)
+var restoreTestName = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`^([0-9a-f]{16})-([0-9a-f]{16})-([0-9a-f]{16})$`)
+})
 
 // WriteRestoreTest writes the result of a restore test into the timeline, and removes older ones.
 func (tl *Timeline) WriteRestoreTest(ctx context.Context, t RestoreTest) error {
@@ -49,7 +52,7 @@ func (tl *Timeline) LastRestoreTest(ctx context.Context) (t RestoreTest, ok bool
 		return t, false, err
 	}
 	for _, e := range slices.Backward(entries) {
-		match := restoreTestName.FindStringSubmatch(e.Name)
+		match := restoreTestName().FindStringSubmatch(e.Name)
 		if match == nil {
 			continue
 		}
