@@ -109,13 +109,8 @@ func (s *snapshotter) takeAt(ctx context.Context, place scratchPlace) (server.Sn
 	dir := filepath.Join(place.dir, fmt.Sprintf("snapshot-%d", s.made))
 	scratch := s.m.core.WriteBack().WatchScratch(s.m.fs, dir, s.m.config.MemoryShare(scratchMemoryShare))
 	versions, fileBytes := s.m.node.Sizes().Versions, int64(0)
-	grow := func(bytes int64) {
-		if place.verdict != nil {
-			s.m.node.Space.Temporary.Add(bytes)
-		}
-	}
 	release := func() {
-		grow(-fileBytes)
+		place.used.Add(-fileBytes)
 		_ = scratch.Stop() // the file has checksums, which show a failed write
 		s.open.Add(-1)
 	}
@@ -123,7 +118,7 @@ func (s *snapshotter) takeAt(ctx context.Context, place scratchPlace) (server.Sn
 		View: view, FS: s.m.fs, Dir: dir, Alarms: s.alarms(),
 		Room: func(bytes int64) error {
 			fileBytes += bytes
-			grow(bytes)
+			place.used.Add(bytes)
 			return place.check(fileBytes, bytes)
 		},
 	})

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -17,6 +18,10 @@ import (
 type scratchPlace struct {
 	fs  vfs.FS
 	dir string // it need not exist, but its parent does
+
+	used *atomic.Int64 // by the files of all snapshots
+	most int64         // limits used
+
 	// These are set if dir is on the disk of the data directory.
 	verdict func() space.Verdict
 	reserve int64
@@ -27,17 +32,22 @@ type scratchPlace struct {
 func (m *Member) scratchPlaces() []scratchPlace {
 	dir := m.core.Dir()
 	place := func(path string) scratchPlace {
-		p := scratchPlace{fs: m.fs, dir: path}
+		p := scratchPlace{fs: m.fs, dir: path, used: new(atomic.Int64), most: math.MaxInt64}
 		data, dataErr := m.fs.Stat(dir.Path())
 		parent, parentErr := m.fs.Stat(m.fs.PathDir(path))
 		if dataErr != nil || parentErr != nil || platform.SameDevice(data, parent) {
 			p.verdict, p.reserve = m.node.Space.Verdict, int64(m.scratchReserve)
+			p.used = &m.node.Space.Temporary
 		}
 		return p
 	}
 	places := []scratchPlace{place(dir.ScratchDir())}
 	if spare := dir.SpareScratchDir(); spare != "" {
 		if p := place(spare); p.verdict == nil {
+			// Files in memory count against the member's limit, and nobody has chosen this place for its snapshots.
+			if isTmpfs(m.fs.PathDir(spare)) {
+				p.most = m.config.MemoryShare(scratchMemoryShare)
+			}
 			places = append(places, p)
 		}
 	}
@@ -68,10 +78,13 @@ func (p scratchPlace) keeps(diskBytes int64) int64 {
 // errNoSpace is the error if there is too little disk space for a snapshot.
 var errNoSpace = errors.New("not enough disk space to create a snapshot")
 
-// check returns an error unless the file may grow by this many bytes, to fileBytes. It measures the disk each time,
-// because the store and other programs write there too.
+// check returns an error unless the file may grow by this many bytes, to fileBytes. p.used includes them already. It
+// measures the disk each time, because the store and other programs write there too.
 func (p scratchPlace) check(fileBytes, bytes int64) error {
 	parent := p.fs.PathDir(p.dir)
+	if p.used.Load() > p.most {
+		return fmt.Errorf("%w: %s is in memory, of which snapshots may take %s", errNoSpace, parent, shell.Size(p.most))
+	}
 	usage, err := directory.Usage(p.fs, parent)
 	if errors.Is(err, vfs.ErrUnsupported) {
 		return nil // the file system does not report its size
@@ -100,5 +113,5 @@ func (p scratchPlace) lacks(fileBytes int64) int64 {
 	if err != nil {
 		return 0
 	}
-	return max(0, fileBytes+p.keeps(int64(usage.TotalBytes))-int64(usage.AvailBytes))
+	return max(0, fileBytes-p.most, fileBytes+p.keeps(int64(usage.TotalBytes))-int64(usage.AvailBytes))
 }

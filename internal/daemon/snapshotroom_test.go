@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"errors"
+	"sync/atomic"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -31,7 +32,10 @@ func TestRoomOfASnapshot(t *testing.T) {
 	for free := int64(0); free < 10*reserve; free += 50 {
 		place := func(free int64) scratchPlace {
 			verdict := func() space.Verdict { return verdictAt(free) }
-			return scratchPlace{fs: diskWithFree{vfs.NewMem(), free}, dir: "data/scratch", verdict: verdict, reserve: reserve}
+			return scratchPlace{
+				fs: diskWithFree{vfs.NewMem(), free}, dir: "data/scratch", used: new(atomic.Int64),
+				verdict: verdict, reserve: reserve,
+			}
 		}
 		for file := int64(50); file < 8*reserve; file += 50 {
 			harms := verdictAt(free - file - reserve/4).DiskFull
@@ -43,5 +47,16 @@ func TestRoomOfASnapshot(t *testing.T) {
 				t.Fatalf("a file of %d with %d free, and the %d that it lacked: %v", file, free, lacks, err)
 			}
 		}
+	}
+}
+
+// The file of a snapshot costs no history, and no names that are kept for backups.
+func TestSnapshotMakesNoShortage(t *testing.T) {
+	disk := &space.Disk{Known: true, Free: 150, Reserve: 100}
+	if !space.Decide(&space.Facts{Disk: disk}).Short {
+		t.Fatal("the disk is not short of space")
+	}
+	if disk.Temporary = 50; space.Decide(&space.Facts{Disk: disk}).Short {
+		t.Error("the disk is short of the space that a snapshot has taken")
 	}
 }

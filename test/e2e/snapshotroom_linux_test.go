@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -44,9 +45,14 @@ func TestRoomForSnapshotSaveIntegration(t *testing.T) {
 		mustPrint(t, run(t, "snapshot", "save", file, endpoint), 0)
 		mustPrint(t, run(t, "snapshot", "status", file), 0)
 	}
-	c.must(m.Stop(syscall.SIGTERM)) // which flushes, so that the store takes no more room later
-	c.must(m.Start())
-	c.must(m.Ready(within(t)))
+	usual := m.Flags
+	restart := func(flags ...string) {
+		c.must(m.Stop(syscall.SIGTERM))
+		m.Flags = slices.Concat(usual, flags)
+		c.must(m.Start())
+		c.must(m.Ready(within(t)))
+	}
+	restart() // which flushes, so that the store takes no more room later
 	saves()
 
 	c.leave(0, 3*c.reserve)
@@ -59,9 +65,14 @@ func TestRoomForSnapshotSaveIntegration(t *testing.T) {
 		t.Error("the snapshot has taken the reserve")
 	}
 
-	c.must(m.Stop(syscall.SIGTERM))
-	m.Flags = append(m.Flags, "--scratch-dir="+t.TempDir())
-	c.must(m.Start())
-	c.must(m.Ready(within(t)))
+	// The packages and the image have --scratch-dir in memory, where a large file would get the member killed.
+	memory, err := os.MkdirTemp("/dev/shm", "holdfast-test-")
+	c.must(err)
+	defer os.RemoveAll(memory)
+	restart("--scratch-dir="+memory, "--memory-bytes=256MiB")
+	awaitWarning(true)
+	mustPrint(t, run(t, "snapshot", "save", file, endpoint), 5, "is in memory")
+
+	restart("--scratch-dir=" + t.TempDir())
 	saves()
 }

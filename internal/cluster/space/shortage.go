@@ -19,7 +19,7 @@ func LeastGain(diskBytes int64) int64 { return max(min(diskBytes/gainShare, maxL
 // judgeShortage decides whether the disk is short of space. Free says nothing while a snapshot replaces the store.
 func (v *Verdict) judgeShortage(f *Facts) {
 	d := f.Disk
-	if v.Short = d != nil && d.Known && !d.Replacing && v.Spare < f.StoreBytes/sweepShare; v.Short {
+	if v.Short = d != nil && d.Known && !d.Replacing && v.Spare+d.Temporary < f.StoreBytes/sweepShare; v.Short {
 		v.LeastGain = LeastGain(d.Total)
 	}
 }

@@ -74,7 +74,8 @@ var clusterConditions = []condition{
 		"Check the application that writes there. \"holdfast du\" shows what takes the space.", nil},
 	{"snapshot-save-no-room", Warning,
 		"For \"snapshot save\", the member at {endpoint} needs about {room} more on its disk or in --scratch-dir.",
-		"Free disk space, or give the member a --scratch-dir with more room. \"holdfast backup\" needs no such room.", nil},
+		"Free disk space, or give the member a --scratch-dir with more room. \"holdfast backup\" needs no such room.",
+		nil},
 	{"terms-differ", Warning, "The members are in different terms: {terms}.",
 		"An election is under way, or a member is cut off from the others: check that every member reaches the peer " +
 			"URLs of all others.", nil},

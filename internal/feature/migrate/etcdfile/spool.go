@@ -99,7 +99,8 @@ func (s *spool) open(r run) *runReader {
 	stream := func(from, to int64) io.Reader {
 		return s2.NewReader(io.NewSectionReader(s.file, from, to-from), s2.ReaderMaxBlockSize(spoolBlockBytes))
 	}
-	return &runReader{keys: bufio.NewReader(stream(r.keysAt, r.valuesAt)), values: stream(r.valuesAt, r.end), at: r.keysAt}
+	keys := bufio.NewReader(stream(r.keysAt, r.valuesAt))
+	return &runReader{keys: keys, values: stream(r.valuesAt, r.end), at: r.keysAt}
 }
 
 // next moves to the next record. It returns io.EOF if there is none.
