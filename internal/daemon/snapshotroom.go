@@ -69,10 +69,8 @@ func (p scratchPlace) keeps(diskBytes int64) int64 {
 	if p.verdict == nil {
 		return min(diskBytes/otherReserveShare, maxOtherReserve)
 	}
-	// Beside Spare, the free space has two reserves and all that is set aside. Without a measurement it has no figures.
 	v := p.verdict()
-	setAside := max(v.Remainder+v.SetAside-v.Spare, 2*p.reserve) - 2*p.reserve
-	return setAside + p.reserve + p.reserve/writesShare
+	return v.SetAside + v.MergeRoom + p.reserve + p.reserve/writesShare
 }
 
 // errNoSpace is the error if there is too little disk space for a snapshot.

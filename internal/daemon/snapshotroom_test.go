@@ -27,6 +27,7 @@ func TestRoomOfASnapshot(t *testing.T) {
 	verdictAt := func(free int64) space.Verdict {
 		return space.Decide(&space.Facts{Disk: &space.Disk{
 			Known: true, Free: free, Reserve: reserve, Deletion: 500, Counted: true, Covered: true,
+			MergeRoom: 300, HadMergeRoom: true,
 		}})
 	}
 	for free := int64(0); free < 10*reserve; free += 50 {
