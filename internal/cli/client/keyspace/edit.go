@@ -69,8 +69,8 @@ func editKey(c *connect.Connector, cmd *cobra.Command, key string) error {
 	if err == nil && !bytes.Equal(value, stored.Value) {
 		message, err = "OK", c.Request(func(ctx context.Context, client *clientv3.Client) error {
 			w := keyWriter{client: client}
-			edited := &mvccpb.KeyValue{Value: value, Lease: stored.Lease}
-			err := w.commit(ctx, []*keyWrite{{key: key, modRevision: stored.ModRevision, to: edited}})
+			edited := &keyWrite{key: key, modRevision: stored.ModRevision, value: string(value), lease: stored.Lease}
+			err := w.commit(ctx, []*keyWrite{edited})
 			if err == nil && w.conflicts > 0 {
 				return errors.New("somebody has changed or deleted the key meanwhile, so nothing was saved")
 			}

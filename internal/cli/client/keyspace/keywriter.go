@@ -34,9 +34,11 @@ const (
 // keyWrite gives a key a value, or deletes it, if nobody has written it since it was read.
 type keyWrite struct {
 	key         string
-	modRevision int64            // its mod revision, 0 if it was not there
-	to          *mvccpb.KeyValue // the value and lease; nil deletes the key
-	outcome     outcome          // set by the keyWriter
+	modRevision int64 // its mod revision, 0 if it was not there
+	value       string
+	lease       int64
+	deletes     bool
+	outcome     outcome // set by the keyWriter
 }
 
 // outcome says what has become of a keyWrite.
@@ -49,10 +51,10 @@ const (
 )
 
 func (w *keyWrite) op(options ...clientv3.OpOption) clientv3.Op {
-	if w.to == nil {
+	if w.deletes {
 		return clientv3.OpDelete(w.key, options...)
 	}
-	return clientv3.OpPut(w.key, string(w.to.Value), append(options, clientv3.WithLease(clientv3.LeaseID(w.to.Lease)))...)
+	return clientv3.OpPut(w.key, w.value, append(options, clientv3.WithLease(clientv3.LeaseID(w.lease)))...)
 }
 
 // unchanged is the condition of the write.
@@ -90,7 +92,7 @@ func (w *keyWriter) record(revision int64, writes ...*keyWrite) {
 
 // add adds a write to the next transaction. It first executes one that is full or would become too large.
 func (w *keyWriter) add(ctx context.Context, one *keyWrite) (err error) {
-	n := 2*len(one.key) + len(one.to.GetValue()) // the key is in the comparison and in the operation
+	n := 2*len(one.key) + len(one.value) // the key is in the comparison and in the operation
 	if len(w.batch) >= w.maxKeys || w.bytes+n > txnBytes {
 		err = w.flush(ctx)
 	}
@@ -174,7 +176,7 @@ func (w *keyWriter) commit(ctx context.Context, writes []*keyWrite) error {
 		return err
 	case len(writes) > 1:
 		return w.commitEach(ctx, [][]*keyWrite{writes[:len(writes)/2], writes[len(writes)/2:]})
-	case tooLarge && writes[0].to != nil:
+	case tooLarge && !writes[0].deletes:
 		return w.putWithoutTxn(ctx, writes[0])
 	case err == nil:
 		w.skip(writes[0])
@@ -211,7 +213,8 @@ func (w *keyWriter) putWithoutTxn(ctx context.Context, one *keyWrite) error {
 	}
 	w.skip(one)
 	again := keyWriter{client: w.client}
-	return again.commit(ctx, []*keyWrite{{key: one.key, modRevision: revision, to: theirs}})
+	return again.commit(ctx, []*keyWrite{{key: one.key, modRevision: revision,
+		value: string(theirs.GetValue()), lease: theirs.GetLease(), deletes: theirs == nil}})
 }
 
 // send executes op, which writes keyCount keys, and adds them to w.unknown if

@@ -58,10 +58,11 @@ type loadPlan struct {
 
 // add plans to give a key the value, which differs from the current one. current is nil for a key that is absent. A
 // key keeps its lease.
-func (p *loadPlan) add(key string, current *mvccpb.KeyValue, value []byte) {
-	to := &mvccpb.KeyValue{Value: value, Lease: current.GetLease()}
-	p.changes = append(p.changes, change{keyWrite: keyWrite{key: key, modRevision: current.GetModRevision(), to: to},
-		before: stateOf(current), after: stateOf(to), replaced: current.GetValue()})
+func (p *loadPlan) add(key string, current *mvccpb.KeyValue, value string) {
+	write := keyWrite{key: key, modRevision: current.GetModRevision(), value: value, lease: current.GetLease()}
+	after := stateOf(&mvccpb.KeyValue{Value: []byte(value), Lease: write.lease})
+	p.changes = append(p.changes, change{keyWrite: write, before: stateOf(current), after: after,
+		replaced: current.GetValue()})
 	if current == nil {
 		p.created++
 	} else {
@@ -71,7 +72,7 @@ func (p *loadPlan) add(key string, current *mvccpb.KeyValue, value []byte) {
 
 // addDeletion plans to delete a key.
 func (p *loadPlan) addDeletion(current *mvccpb.KeyValue) {
-	write := keyWrite{key: string(current.Key), modRevision: current.ModRevision}
+	write := keyWrite{key: string(current.Key), modRevision: current.ModRevision, deletes: true}
 	p.changes = append(p.changes, change{keyWrite: write, before: stateOf(current)})
 	p.deleted++
 }
@@ -130,7 +131,7 @@ func (w *wantedKeys) plan(ctx context.Context, r keyReader) (*loadPlan, error) {
 	rest, found := w.keys, 0 // the wanted keys that the read has not reached, and those that exist
 	createUpTo := func(end []byte) {
 		for ; len(rest) > 0 && (end == nil || rest[0] < string(end)); rest = rest[1:] {
-			p.add(rest[0], nil, []byte(w.values[rest[0]]))
+			p.add(rest[0], nil, w.values[rest[0]])
 		}
 	}
 	visit := func(kv *mvccpb.KeyValue) error {
@@ -165,7 +166,7 @@ func (w *wantedKeys) planListed(p *loadPlan, kv *mvccpb.KeyValue) error {
 			Err:  fmt.Errorf("the file has no values, and would empty the key %q", kv.Key),
 			Hint: `Nothing was changed. Write the file again without --keys-only, or with "holdfast export".`}
 	default:
-		p.add(string(kv.Key), kv, []byte(value))
+		p.add(string(kv.Key), kv, value)
 	}
 	return nil
 }

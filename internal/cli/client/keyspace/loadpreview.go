@@ -30,7 +30,7 @@ func (l *loading) preview(p *loadPlan) error {
 			continue
 		}
 		s.Printf("%s %s\n", c.verb(), shell.Text(c.key))
-		if !l.isPlain() && (isLongBinary(c.replaced) || isLongBinary(c.to.GetValue())) {
+		if !l.isPlain() && (isLongBinary(c.replaced) || isLongBinary([]byte(c.value))) {
 			s.Printf("  binary data: %d bytes before, %d after\n", c.before.size, c.after.size)
 		} else {
 			c.printLines(s)
@@ -112,7 +112,7 @@ func (c *change) verb() string {
 // printLines prints the lines of the old and the new value, without those at either end that are the same.
 func (c *change) printLines(s *terminal.Writer) {
 	old := slices.Collect(strings.Lines(string(c.replaced)))
-	now := slices.Collect(strings.Lines(string(c.to.GetValue())))
+	now := slices.Collect(strings.Lines(c.value))
 	for len(old) > 0 && len(now) > 0 && old[0] == now[0] {
 		old, now = old[1:], now[1:]
 	}
@@ -130,5 +130,5 @@ func (c *change) printLines(s *terminal.Writer) {
 // onlyLastNewline reports whether an editor's newline at the end of a file is the whole change.
 func (c *change) onlyLastNewline() bool {
 	trim := func(value []byte) []byte { return bytes.TrimRight(value, "\r\n") }
-	return c.before.exists && c.after.exists && bytes.Equal(trim(c.replaced), trim(c.to.Value))
+	return c.before.exists && c.after.exists && bytes.Equal(trim(c.replaced), trim([]byte(c.value)))
 }

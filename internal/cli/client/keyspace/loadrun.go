@@ -60,9 +60,9 @@ func (l *loading) run(ctx context.Context, client *clientv3.Client) error {
 		if l.isPlain() {
 			write = p.writeEach
 		}
-		written, stoppedAt, err := write(ctx, w)
-		switch undo := l.line(p.undoWords(written, w.revisions)); {
-		case errors.Is(err, errConflict) && len(written) == 0:
+		stoppedAt, err := write(ctx, w)
+		switch undo := l.line(p.undoWords(w.revisions)); {
+		case errors.Is(err, errConflict) && w.written == 0:
 		case err != nil || w.conflicts > 0:
 			return l.failure(ctx, p, w, stoppedAt, undo, err)
 		default:

@@ -69,7 +69,7 @@ func (c *pastChange) planUndo(p *loadPlan, key string, current *mvccpb.KeyValue)
 	case current == nil && c.before.Lease != 0:
 		return // without its lease it would stay for ever
 	default:
-		p.add(key, current, c.before.Value)
+		p.add(key, current, string(c.before.Value))
 	}
 	if stateOf(current) != c.after {
 		p.rewritten++
@@ -131,12 +131,12 @@ func (u *undoneLoad) explain(err error) error {
 }
 
 // undoWords returns the arguments of the command that takes back the changes that were written in the revisions. It
-// returns nil if there are none.
+// returns nil if there are none. It overwrites the changes of p, because a copy would double the memory of a large load.
 //
 // The name of the plan comes from the changes, and not from another read: that could see a later write, and approve
 // that the undo overwrites it.
-func (p *loadPlan) undoWords(written []change, revisions revisionSet) []string {
-	if len(written) == 0 {
+func (p *loadPlan) undoWords(revisions revisionSet) []string {
+	if len(revisions) == 0 {
 		return nil
 	}
 	// The prefix of a dump can be any bytes. A shorter one finds the same changes, and can be typed.
@@ -144,9 +144,9 @@ func (p *loadPlan) undoWords(written []change, revisions revisionSet) []string {
 	if end := strings.IndexFunc(prefix, func(r rune) bool { return r == utf8.RuneError || unicode.IsControl(r) }); end >= 0 {
 		prefix = prefix[:end]
 	}
-	reverse := loadPlan{prefix: prefix, changes: make([]change, 0, len(written))}
-	for _, c := range written {
-		if c.after.exists || !c.before.leased { // as in planUndo
+	reverse := loadPlan{prefix: prefix, changes: p.changes[:0]}
+	for _, c := range p.changes {
+		if c.outcome == made && (c.after.exists || !c.before.leased) { // as in planUndo
 			reverse.changes = append(reverse.changes, change{keyWrite: keyWrite{key: c.key}, before: c.after, after: c.before})
 		}
 	}

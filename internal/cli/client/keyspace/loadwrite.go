@@ -48,40 +48,34 @@ func (p *loadPlan) steps() (steps [][]change) {
 
 func (c *change) size() int { return len(c.key) + c.after.size }
 
-// writeSteps writes each step whole or not at all, and stops at the first that fails. It returns the changes that were
-// written, in the order of their keys, and the first change of the step that has failed.
-func (p *loadPlan) writeSteps(ctx context.Context, w *keyWriter) (written []change, stoppedAt string, err error) {
+// writeSteps writes each step whole or not at all, and stops at the first that fails. It returns the first key of that
+// step.
+func (p *loadPlan) writeSteps(ctx context.Context, w *keyWriter) (stoppedAt string, err error) {
 	for _, step := range p.steps() {
-		if err = w.commitWhole(ctx, step, p.revision); err != nil {
-			stoppedAt = step[0].key
-			break
+		if err := w.commitWhole(ctx, step, p.revision); err != nil {
+			return step[0].key, err
 		}
-		written = append(written, step...)
 	}
-	slices.SortFunc(written, func(a, b change) int { return cmp.Compare(a.key, b.key) })
-	return written, stoppedAt, err
+	return "", nil
 }
 
-// writeEach writes all keys that nobody has changed meanwhile, in transactions that adapt to the cluster's limits. Its
-// results are those of writeSteps.
-func (p *loadPlan) writeEach(ctx context.Context, w *keyWriter) (written []change, stoppedAt string, err error) {
+// writeEach writes all keys that nobody has changed meanwhile, in transactions that adapt to the cluster's limits.
+// After an error it returns the first key that is left.
+func (p *loadPlan) writeEach(ctx context.Context, w *keyWriter) (stoppedAt string, err error) {
 	for i := 0; i < len(p.changes) && err == nil; i++ {
 		err = w.add(ctx, &p.changes[i].keyWrite)
 	}
 	if err == nil {
 		err = w.flush(ctx)
 	}
-	if err != nil {
-		first := slices.IndexFunc(p.changes, func(c change) bool { return c.outcome == pending })
-		if first < 0 { // the check after the last write has failed
-			first = len(p.changes) - 1
-		}
-		stoppedAt = p.changes[first].key
+	if err == nil {
+		return "", nil
 	}
-	if written = p.changes; w.written < len(written) {
-		written = slices.DeleteFunc(slices.Clone(written), func(c change) bool { return c.outcome != made })
+	first := slices.IndexFunc(p.changes, func(c change) bool { return c.outcome == pending })
+	if first < 0 { // the check after the last write has failed
+		first = len(p.changes) - 1
 	}
-	return written, stoppedAt, err
+	return p.changes[first].key, err
 }
 
 // commitWhole writes the changes, which were planned at a revision, in one transaction. It fails with errConflict if
@@ -101,8 +95,9 @@ func (w *keyWriter) commitWhole(ctx context.Context, changes []change, revision 
 	case err != nil:
 		return err
 	}
-	w.written += len(changes)
-	w.revisions.add(r.Txn().Header.Revision)
+	for i := range changes {
+		w.record(r.Txn().Header.Revision, &changes[i].keyWrite)
+	}
 	return nil
 }
 

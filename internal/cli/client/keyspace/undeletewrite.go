@@ -3,8 +3,6 @@ package keyspace
 import (
 	"context"
 
-	"go.etcd.io/etcd/api/v3/mvccpb"
-
 	"holdfast/internal/cli/cmdline"
 	"holdfast/internal/cli/connect"
 	"holdfast/internal/cli/output"
@@ -20,12 +18,10 @@ func (u *undeletion) write(ctx context.Context) error {
 		if !d.chosen {
 			return nil
 		}
-		one := &keyWrite{key: string(d.key()), modRevision: d.current.GetModRevision()}
-		if d.old != nil {
-			one.to = &mvccpb.KeyValue{Value: d.old.Value}
-			if d.withLease {
-				one.to.Lease = d.old.Lease
-			}
+		one := &keyWrite{key: string(d.key()), modRevision: d.current.GetModRevision(),
+			value: string(d.old.GetValue()), deletes: d.old == nil}
+		if d.withLease {
+			one.lease = d.old.GetLease()
 		}
 		return w.add(ctx, one)
 	})
