@@ -128,7 +128,7 @@ func (s *ledger) archive() {
 	s.seat.OnApplied(recent.OnApplied)
 	a := archiver.New(archiver.Config{Node: s.seat.Node, Clock: s.clock, Recent: recent, Times: s.seat.Times,
 		Integrity: confirmed{}, ObjectStore: s.place, Location: "place", Retention: 720 * time.Hour, BootID: s.seat.Node.Boot,
-		Keyring: s.ring, Versions: func() node.VersionStatus { return node.VersionStatus{} },
+		Keyring: s.ring,
 		Spool: s.spool, SpoolBytes: 1 << 20, Logger: zap.NewNop(), Metrics: archiver.NewMetrics(prometheus.NewRegistry()), FanIn: 4})
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error)

@@ -176,7 +176,7 @@ func (severalMembers) Confirmed() ident.Index { return math.MaxUint64 - 1 }
 func (s *site) startArchiver(c *cluster, m *nodetest.Member) {
 	<-m.Ready()
 	config := archiver.Config{Node: m.Node, Recent: new(archiver.RecentChanges), Times: m.Times, Integrity: severalMembers{}, ObjectStore: s.link, Location: "place",
-		Retention: 720 * time.Hour, BootID: s.random.Uint64(), Versions: func() node.VersionStatus { return node.VersionStatus{} },
+		Retention: 720 * time.Hour, BootID: s.random.Uint64(),
 		Spool: c.spools[m], SpoolBytes: 1 << 20, Logger: zap.NewNop(), Metrics: archiver.NewMetrics(prometheus.NewRegistry()), FanIn: 8, SegmentBytes: 800}
 	if c.keyFile != "" {
 		config.Keyring = crypttest.Keyring(s.t, c.keyFile)
