@@ -17,8 +17,10 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
+	"sync"
 )
 
 // Kind is what a block holds: the end of its label.
@@ -94,18 +96,26 @@ func Read(content []byte, wanted Kind) (Blocks, error) {
 	return blocks, nil
 }
 
+// lineEnds gives a text the line ends that pem.Decode needs. The last pair is for files that were joined without one.
+var lineEnds = strings.NewReplacer("\r\n", "\n", "\r", "\n", "----------BEGIN", "-----\n-----BEGIN")
+
 // plainLines returns the lines of content without comments, blanks at their ends, and bytes that PEM never has. That
 // removes byte-order marks and the zeros of UTF-16, also from a file that was joined from differently saved ones.
 func plainLines(content []byte) (text []byte) {
 	content = slices.DeleteFunc(slices.Clone(content), func(c byte) bool { return c == 0 || c > '~' })
-	content = bytes.ReplaceAll(content, []byte("----------BEGIN"), []byte("-----\n-----BEGIN")) // no line end between
-	for line := range bytes.Lines(content) {
-		if line = bytes.TrimSpace(line); !bytes.HasPrefix(line, []byte("#")) {
+	for line := range strings.Lines(lineEnds.Replace(string(content))) {
+		if line = strings.TrimSpace(line); !strings.HasPrefix(line, "#") {
 			text = append(append(text, line...), '\n')
 		}
 	}
 	return text
 }
+
+// traceOfBlock matches what is left of a damaged block: a part of its first or last line, the beginning of DER or of PEM
+// in base64, or the tag of an object identifier, which all DER has.
+var traceOfBlock = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`(?i:-----(BEG|END )|X509 CRL)|(?m:^(MI|LS0t)[A-Za-z0-9+/]{38})|\x06`)
+})
 
 // decode returns the blocks of text. pem.Decode skips a damaged block in silence, so decode looks at what it skips.
 func decode(text []byte) (blocks Blocks, err error) {
@@ -115,20 +125,22 @@ func decode(text []byte) (blocks Blocks, err error) {
 		if one != nil {
 			skipped = text[:bytes.LastIndex(text[:len(text)-len(rest)], []byte("-----BEGIN "))]
 		}
-		for _, trace := range []string{"-----BEGIN ", "-----END ", string(RevocationList)} {
-			if bytes.Contains(skipped, []byte(trace)) {
-				return nil, fmt.Errorf("its block %d is cut short or damaged; copy it again", len(blocks)+1)
-			}
+		if traceOfBlock().Match(skipped) {
+			return nil, fmt.Errorf("its block %d is cut short or damaged, lacks its line ends, or is not PEM; "+
+				"DER needs a file of its own", len(blocks)+1)
 		}
 		if one == nil {
 			return blocks, nil
 		}
 		b := Block{Block: *one, number: len(blocks) + 1}
+		switch { // older labels
+		case b.is(Certificate):
+			b.Type = string(Certificate)
+		case b.Type == "CRL":
+			b.Type = string(RevocationList)
+		}
 		if !slices.ContainsFunc(allowed, b.is) {
 			return nil, b.At(errors.New("it is no certificate, key or revocation list; correct its label"))
-		}
-		if b.is(Certificate) {
-			b.Type = string(Certificate) // crypto/tls skips older labels, such as X509 CERTIFICATE
 		}
 		blocks, text = append(blocks, b), rest
 	}
