@@ -124,7 +124,8 @@ func (c *Config) CheckFounding() error {
 	}
 	if c.overridden != "" {
 		return valueError("no new cluster is created, because %s: give only one of them. In a container, the flag "+
-			`may come from the image's command; give the command "serve" instead`, c.overridden)
+			`may come from the image's command: replace that with "serve", and set the variables for --data-dir, `+
+			"--listen-client-urls and --advertise-client-urls", c.overridden)
 	}
 	const anyCA = "no new cluster is created, because --%[1]sclient-cert-auth without --%[1]strusted-ca-file accepts " +
 		"a certificate from any public CA: set --%[1]strusted-ca-file"

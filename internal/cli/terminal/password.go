@@ -58,7 +58,7 @@ func readSecret(stdin io.Reader, stderr io.Writer, prompt string) (string, error
 // ReadPasswordLine reads one line. It reads no byte further, because the rest is for the next prompt or the command.
 func ReadPasswordLine(stdin io.Reader) (string, error) {
 	var line []byte
-	for !bytes.HasSuffix(line, []byte("\n")) && len(line) <= charset.MaxPasswordBytes {
+	for !bytes.HasSuffix(charset.Decode(line), []byte("\n")) && len(line) <= charset.MaxPasswordBytes {
 		var b [1]byte
 		_, err := io.ReadFull(stdin, b[:])
 		if errors.Is(err, io.EOF) && len(line) > 0 {
@@ -70,7 +70,7 @@ func ReadPasswordLine(stdin io.Reader) (string, error) {
 		}
 		line = append(line, b[0])
 	}
-	password, err := charset.ReadPassword(bytes.NewReader(bytes.TrimSuffix(line, []byte("\n"))))
+	password, err := charset.ReadPassword(bytes.NewReader(line))
 	if err == nil && strings.Contains(password, "\x00") { // only the first line of UTF-16 has the mark
 		return "", errors.New("the password has a zero byte: give the input as UTF-8")
 	}

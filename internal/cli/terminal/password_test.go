@@ -12,7 +12,8 @@ func TestPasswordLine(t *testing.T) {
 		"a\nvalue":                       {"a", "value"},
 		"p w":                            {"p w", ""},
 		"\uFEFFpw\r\n\uFEFFvalue":        {"pw", "\uFEFFvalue"},
-		"\xFF\xFEp\x00w\x00\r\x00\n\x00": {"pw", "\x00"},
+		"\xFF\xFEp\x00w\x00\r\x00\n\x00": {"pw", ""},
+		"\xFE\xFF\x00p\x4E\x0A\x00\n":    {"p上", ""},
 	} {
 		stdin := strings.NewReader(input)
 		password, err := ReadPasswordLine(stdin)
