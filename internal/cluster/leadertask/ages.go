@@ -43,6 +43,14 @@ func (a *ages) old(now time.Duration) ident.Revision {
 	return a.samples[0].revision
 }
 
+// needsEntry reports whether the log should get the present time. A new leader or a restart continues from the last
+// entry, so history would not age while nothing is written. Once all history is old, an idle cluster stays idle.
+func (a *ages) needsEntry(applied store.Applied, now time.Duration) bool {
+	logged, newest := time.Duration(applied.Elapsed), a.samples[len(a.samples)-1]
+	young := newest.revision > max(applied.Compacted, 1) && logged-newest.at < a.period
+	return young && now-logged >= min(a.period, longestInterval)/10
+}
+
 // Each member keeps its samples and its shortage.before in a local record. Otherwise members that often restart would
 // never compact. Numbers are big endian:
 //

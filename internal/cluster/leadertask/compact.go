@@ -114,6 +114,9 @@ func (c *Compactor) recordRevision(now time.Duration) ident.Revision {
 		return applied.Revision
 	}
 	c.ages.add(applied, now)
+	if c.ages.needsEntry(applied, now) {
+		c.tasks.Node.LogTime() // only a leader acts on that
+	}
 	return c.ages.old(now)
 }
 

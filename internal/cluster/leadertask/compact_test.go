@@ -65,6 +65,7 @@ func (h *history) withStore() *history {
 	return h
 }
 
+func (h *history) LogTime()                        {}
 func (h *history) NextLeadership() <-chan struct{} { return nil }
 
 func (h *history) WithStore(do func(*store.DB) error) error {
