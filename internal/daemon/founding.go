@@ -30,17 +30,28 @@ const (
 	foundersInterval = 250 * time.Millisecond
 )
 
+// checkMisreadDirectory refuses to start an empty member beside the data that release 0.1.0 has stored under the same
+// settings. It must run before the data directory is created, because mv would then move the data into that directory.
+func (m *Member) checkMisreadDirectory() error {
+	own := m.config.DataDir
+	for _, other := range m.config.MisreadDataDirs() {
+		if found, _ := datadir.HasData(m.fs, other); !found {
+			continue
+		}
+		if found, err := datadir.HasData(m.fs, own); found || err != nil {
+			return err
+		}
+		return fmt.Errorf("%q has no data, but release 0.1.0 read these settings as %q, which has: rename that "+
+			"directory to %[1]q, which must not exist, or set data-dir to it, in the configuration file if there is "+
+			"one; for an empty store, set data-dir to %[3]q", own, other, own+"/")
+	}
+	return nil
+}
+
 // checkFounding returns an error if a mistake in the settings forbids this member to found a cluster. s are those of
 // its survey.
 func (m *Member) checkFounding(s *survey.Settings) error {
 	c := &m.config
-	for _, other := range c.MisreadDataDirs() {
-		if found, _ := datadir.HasData(m.fs, other); found {
-			return fmt.Errorf("no new cluster is created in %s, because release 0.1.0 read these settings as %q, which "+
-				"has data: rename that directory, or give it as --data-dir; for an empty store, give --data-dir=%[1]s/",
-				c.DataDir, other)
-		}
-	}
 	if err := c.CheckFounding(); err != nil || len(s.Peers) > 0 || !c.HasDefaultDataDir() {
 		return err
 	}

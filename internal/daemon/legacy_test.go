@@ -72,36 +72,44 @@ func fromFile(t *testing.T, content string, flags ...string) daemon.Config {
 	return c
 }
 
-// A member does not start empty beside the data that release 0.1.0 has stored under the same settings. It opens that
-// data with --data-dir.
+// A member does not start empty beside the data that release 0.1.0 has stored under the same settings. Each way that the
+// refusal names works.
 func TestMisreadDirectoryIsNotBypassed(t *testing.T) {
-	for _, x := range []struct{ directory, settings, mended string }{
-		{"8.holdfast", "name: 010\ninitial-cluster-token: 010", "name: 010\ninitial-cluster-token: 010\ndata-dir: 8.holdfast"},
-		{"1.1", "data-dir: 1.10", "data-dir: 1.1"},
-		{"data\r", `data-dir: "data\r"`, "data-dir: renamed"},
+	const number = "name: 010\ninitial-cluster-token: 010"
+	for _, x := range []struct {
+		directory, settings string
+		renameTo, mended    string // what the operator does
+		keys                int
+	}{
+		{"8.holdfast", number, "", number + "\ndata-dir: 8.holdfast", 1},
+		{"8.holdfast", number, "010.holdfast", number, 1},
+		{"8.holdfast", number, "", number + "\ndata-dir: 010.holdfast/", 0},
+		{"1.1", "data-dir: 1.10", "", "data-dir: 1.1", 1},
+		{"data\r", `data-dir: "data\r"`, "data", `data-dir: "data\r"`, 1},
 	} {
-		t.Run(x.settings, func(t *testing.T) {
+		t.Run(x.mended, func(t *testing.T) {
 			parent := t.TempDir()
 			unpackEarlier(t, filepath.Join(parent, x.directory))
 			t.Chdir(parent)
-			for range 2 { // the first refusal leaves nothing that lets the second start pass
-				m, err := daemon.Start(within(t), fromFile(t, x.settings), daemon.Options{Logger: zap.NewNop()})
-				if err == nil {
-					_ = m.Close()
-					t.Fatal("the member has started empty")
-				}
-				if !strings.Contains(err.Error(), strconv.Quote(x.directory)) {
+			m, err := daemon.Start(within(t), fromFile(t, x.settings), daemon.Options{Logger: zap.NewNop()})
+			if err == nil {
+				_ = m.Close()
+				t.Fatal("the member has started empty")
+			}
+			if !strings.Contains(err.Error(), strconv.Quote(x.directory)) {
+				t.Fatal(err)
+			}
+			if entries, err := os.ReadDir("."); err != nil || len(entries) != 1 {
+				t.Fatalf("after the refusal there are %v, %v; mv would move the data into the new one", entries, err)
+			}
+			if x.renameTo != "" {
+				if err := os.Rename(x.directory, x.renameTo); err != nil {
 					t.Fatal(err)
 				}
 			}
-			if strings.HasSuffix(x.mended, "renamed") {
-				if err := os.Rename(x.directory, "renamed"); err != nil {
-					t.Fatal(err)
-				}
-			}
-			m := start(t, fromFile(t, x.mended), daemon.Options{Logger: zap.NewNop()})
+			m = start(t, fromFile(t, x.mended), daemon.Options{Logger: zap.NewNop()})
 			got, err := testClient(t, m.ClientEndpoints()[0]).Get(within(t), "made-by")
-			if err != nil || len(got.Kvs) != 1 || string(got.Kvs[0].Value) != "earlier" {
+			if err != nil || len(got.Kvs) != x.keys {
 				t.Errorf("%v: %v", err, got)
 			}
 			if err := m.Close(); err != nil {

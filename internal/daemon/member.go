@@ -287,6 +287,9 @@ func (m *Member) prepare(ctx context.Context) (err error) {
 		return err
 	}
 	m.features.OpenRecord() // only now, because the list may have given the member its name
+	if err := m.checkMisreadDirectory(); err != nil {
+		return err
+	}
 	if err := m.certs.loadForClients(); err != nil {
 		return err
 	}
