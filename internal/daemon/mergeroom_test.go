@@ -26,7 +26,9 @@ import (
 // HOLDFAST_DISK_RESERVES sets the least size of the disk, in reserves; the greatest is a quarter larger. By default
 // the reserve is an eighth of a disk.
 func TestMergesHaveRoom(t *testing.T) {
-	for _, seed := range fullDiskSeeds(t, 2) {
+	// This load has ascending keys, which pile up in level 0.
+	const largeLevel0 = 72
+	for _, seed := range fullDiskSeeds(t, 1, largeLevel0) {
 		membertest.RunVirtual(t, fmt.Sprint("seed ", seed), func(t *testing.T) { testMergesHaveRoom(t, seed) })
 	}
 }
@@ -36,6 +38,7 @@ func testMergesHaveRoom(t *testing.T, seed int) {
 	least := int(servertest.FromEnv(t, "HOLDFAST_DISK_RESERVES", 8)) * tightReserve
 	capacity := least + random.IntN(least/4)
 	m.disk.Resize(int64(capacity))
+	m.pause = 20 * time.Millisecond // in proportion to the default reserve, that is 190 MB a second
 	load := randomLoad(t, seed, (capacity-tightReserve)*2/3, random)
 	m.fill(capacity/8, load)
 	m.check(m.backUp(t.Context(), 0))

@@ -24,14 +24,18 @@ import (
 	"holdfast/internal/testkit/servertest"
 )
 
-// fullDiskSeeds returns HOLDFAST_SEED and the seeds after it. HOLDFAST_FULL_DISKS sets their number.
-func fullDiskSeeds(t *testing.T, usual uint64) (seeds []int) {
+// fullDiskSeeds returns HOLDFAST_SEED and the seeds after it. HOLDFAST_FULL_DISKS sets their number. Except in
+// a short run, the seed that has once found a fault follows.
+func fullDiskSeeds(t *testing.T, usual uint64, found int) (seeds []int) {
 	if testing.Short() {
 		usual = 1
 	}
 	first := int(seed.Of(t))
 	for i := range int(servertest.FromEnv(t, "HOLDFAST_FULL_DISKS", usual)) {
 		seeds = append(seeds, first+i)
+	}
+	if !testing.Short() && !slices.Contains(seeds, found) {
+		seeds = append(seeds, found)
 	}
 	return seeds
 }
@@ -54,7 +58,8 @@ type tightMember struct {
 	noise    *rand.ChaCha8
 	sizes    map[string]int // the bytes of noise in each value
 	puts     int
-	garbage  int64 // the bytes of replaced values that no compression can save
+	pause    time.Duration // after each transaction of fill
+	garbage  int64         // the bytes of replaced values that no compression can save
 	revision int64
 }
 
@@ -123,6 +128,7 @@ func (m *tightMember) fill(total int, next func(i int) (key, noise, zeros int)) 
 		}
 		m.check(err)
 		m.revision = r.Header.Revision
+		time.Sleep(m.pause)
 		for key, w := range inTxn {
 			m.garbage += int64(m.sizes[key])
 			m.sizes[key], m.sums[key] = w.noise, w.sum
@@ -255,11 +261,7 @@ func randomLoad(t *testing.T, seed, total int, random *rand.Rand) func(int) (key
 func TestCompactionFreesAFullDisk(t *testing.T) {
 	// This load has many small versions. Their deletions make hundreds of tables that are nearly empty.
 	const manyTables = 39
-	seeds := fullDiskSeeds(t, 2)
-	if !testing.Short() && !slices.Contains(seeds, manyTables) {
-		seeds = append(seeds, manyTables)
-	}
-	for _, seed := range seeds {
+	for _, seed := range fullDiskSeeds(t, 2, manyTables) {
 		membertest.RunVirtual(t, fmt.Sprint("seed ", seed), func(t *testing.T) {
 			testCompactionFreesAFullDisk(t, seed)
 		})

@@ -31,7 +31,7 @@ func (j *Jobs) watchSpace() error {
 		}
 		r := j.garbage.Load().Next(used, int64(j.db.LevelBytes()), j.c.Clock.Now())
 		j.garbage.Store(r)
-		if r.Due || j.db.NeedsTidy() || j.db.NeedsSeparating() {
+		if r.Due || j.db.NeedsTidy() || j.db.NeedsSeparating() || j.db.NeedsLevel0Merge() {
 			wakeup.Signal(j.wakeReclaimer)
 		}
 		if err := clock.Sleep(j.ctx, j.c.Clock, MeterInterval); err != nil {
@@ -82,7 +82,7 @@ func (j *Jobs) reclaim() error {
 	return err
 }
 
-// runMerges frees garbage, and then runs the merges that make reads cheaper.
+// runMerges frees garbage, and then runs the merges that keep later ones small or make reads cheaper.
 func (j *Jobs) runMerges() error {
 	j.reclaiming.Store(true)
 	defer wakeup.Signal(j.wakeMeter)
@@ -93,6 +93,9 @@ func (j *Jobs) runMerges() error {
 		err = j.kv.Reclaim(j.ctx)
 	}
 	j.noteRoom(&j.reclaimNeeds, err)
+	if err == nil {
+		err = j.db.MergeLevel0(j.ctx)
+	}
 	if err == nil {
 		err = j.db.Tidy(j.ctx)
 	}

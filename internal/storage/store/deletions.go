@@ -46,6 +46,5 @@ func (db *DB) Deletions() (written, merged uint64) {
 func (db *DB) SweepRoom() uint64 {
 	r := &db.monitor.disk
 	free := r.free()
-	beyond := free - min(free, r.reserveBytes+r.setAside.Load())
-	return min(free, max(beyond, r.reserveBytes))
+	return min(free, max(r.forMerges(free), r.reserveBytes))
 }

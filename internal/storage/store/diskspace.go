@@ -82,6 +82,11 @@ func (r *diskSpace) aboveReserve(free uint64) uint64 {
 	return r.remainder(free - min(free, r.reserveBytes))
 }
 
+// forMerges is aboveReserve with the room for merges.
+func (r *diskSpace) forMerges(free uint64) uint64 {
+	return free - min(free, r.reserveBytes+r.setAside.Load())
+}
+
 // spare returns the free bytes above the reserve.
 func (r *diskSpace) spare() uint64 { return r.aboveReserve(r.free()) }
 

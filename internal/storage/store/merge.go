@@ -47,7 +47,7 @@ func (db *DB) merge(ctx context.Context, keys pebble.KeyRange) error {
 		if _, err := flush(); err != nil {
 			return err
 		}
-		return db.mergeSpan(ctx, span)
+		return db.mergeSpan(ctx, span, hasDeletions)
 	})
 }
 
@@ -81,14 +81,19 @@ func (db *DB) eachSpan(ctx context.Context, keys pebble.KeyRange, do func(span p
 	return nil
 }
 
-// mergeSpan has Pebble compact a key range, if one of its tables above the last level has deletions.
-func (db *DB) mergeSpan(ctx context.Context, span pebble.KeyRange) error {
+// hasDeletions reports whether a table above the last level has deletions.
+func hasDeletions(levels [][]pebble.SSTableInfo) bool {
+	deletes := func(t pebble.SSTableInfo) bool { return t.Properties.NumDeletions+t.Properties.NumRangeKeyDels > 0 }
+	return slices.ContainsFunc(slices.Concat(levels[:len(levels)-1]...), deletes)
+}
+
+// mergeSpan has Pebble compact a key range, if due accepts its tables.
+func (db *DB) mergeSpan(ctx context.Context, span pebble.KeyRange, due func([][]pebble.SSTableInfo) bool) error {
 	levels, err := db.SSTables(pebble.WithKeyRangeFilter(span.Start, span.End), pebble.WithProperties())
 	if err != nil {
 		return WrapRead("list the tables to merge", err)
 	}
-	deletes := func(t pebble.SSTableInfo) bool { return t.Properties.NumDeletions+t.Properties.NumRangeKeyDels > 0 }
-	if !slices.ContainsFunc(slices.Concat(levels[:len(levels)-1]...), deletes) {
+	if !due(levels) {
 		return nil
 	}
 	if err := db.SpaceToFlush(); err != nil { // Compact flushes what was written meanwhile

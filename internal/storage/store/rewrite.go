@@ -47,7 +47,7 @@ func (db *DB) mergeAllTables(ctx context.Context, span pebble.KeyRange) error {
 	if err := db.Flush(); err != nil {
 		return err
 	}
-	return db.mergeSpan(ctx, span)
+	return db.mergeSpan(ctx, span, hasDeletions)
 }
 
 // deleteRangeKeys deletes nothing, because the store has no range keys. But the deletion overlaps the tables of the key
