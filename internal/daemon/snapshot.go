@@ -4,9 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"path/filepath"
 	"slices"
+	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -17,6 +20,7 @@ import (
 	"holdfast/internal/api/server"
 	"holdfast/internal/feature/migrate/etcdfile"
 	"holdfast/internal/lib/metric"
+	"holdfast/internal/lib/throttle"
 	"holdfast/internal/state/command"
 )
 
@@ -108,7 +112,7 @@ func (s *snapshotter) takeAt(ctx context.Context, place scratchPlace) (server.Sn
 	s.open.Add(1)
 	dir := filepath.Join(place.dir, fmt.Sprintf("snapshot-%d", s.made))
 	scratch := s.m.core.WriteBack().WatchScratch(s.m.fs, dir, s.m.config.MemoryShare(scratchMemoryShare))
-	versions, fileBytes := s.m.node.Sizes().Versions, int64(0)
+	versions, expected, fileBytes := s.m.node.Sizes().Versions, s.expectedBytes(), int64(0)
 	release := func() {
 		place.used.Add(-fileBytes)
 		_ = scratch.Stop() // the file has checksums, which show a failed write
@@ -119,7 +123,7 @@ func (s *snapshotter) takeAt(ctx context.Context, place scratchPlace) (server.Sn
 		Room: func(bytes int64) error {
 			fileBytes += bytes
 			place.used.Add(bytes)
-			return place.check(fileBytes, bytes)
+			return place.check(bytes, max(0, expected-fileBytes))
 		},
 	})
 	if err != nil {
@@ -128,7 +132,7 @@ func (s *snapshotter) takeAt(ctx context.Context, place scratchPlace) (server.Sn
 		return nil, err
 	}
 	s.excess.Store(fileBytes - versions)
-	return watchedSnapshot{f, release}, nil
+	return watchSnapshot(f, place, release), nil
 }
 
 // alarms returns the raised alarms as etcd stores them.
@@ -143,14 +147,49 @@ func (s *snapshotter) alarms() (alarms []*pb.AlarmMember) {
 	return alarms
 }
 
-// watchedSnapshot is a snapshot whose file may be written back while it is read.
+// watchedSnapshot is a snapshot that is given up when writes need the room of its file. It can be made again, and a
+// slow client must not cause NOSPACE.
 type watchedSnapshot struct {
 	*etcdfile.Snapshot
-	release func()
+	remove  func() error // deletes the file; further calls return the same
+	givenUp atomic.Bool
+}
+
+// crowdInterval is how often the disk is measured while a snapshot is read.
+const crowdInterval = 100 * time.Millisecond
+
+// errGivenUp is what the reader of a snapshot gets after it was given up.
+var errGivenUp = errors.New("the member has given up the snapshot, because writes need its disk space. " +
+	`Free disk space, or give the member a --scratch-dir on another disk; "holdfast backup" needs none`)
+
+// watchSnapshot watches the place of f until f is closed or given up. Either calls release once the file is deleted.
+func watchSnapshot(f *etcdfile.Snapshot, place scratchPlace, release func()) *watchedSnapshot {
+	ctx, cancel := context.WithCancel(context.Background())
+	s := &watchedSnapshot{Snapshot: f}
+	s.remove = sync.OnceValue(func() error {
+		defer release()
+		cancel()
+		return f.Close()
+	})
+	go func() {
+		for throttle.Sleep(ctx, crowdInterval) {
+			if place.isCrowded() {
+				s.givenUp.Store(true)
+				_ = s.remove() // Close returns the error
+			}
+		}
+	}()
+	return s
+}
+
+// Read reads the snapshot. One that was given up ends with an error, and without its checksum.
+func (s *watchedSnapshot) Read(p []byte) (int, error) {
+	n, err := s.Snapshot.Read(p)
+	if errors.Is(err, io.ErrClosedPipe) && s.givenUp.Load() {
+		err = errGivenUp
+	}
+	return n, err
 }
 
 // Close deletes the snapshot.
-func (s watchedSnapshot) Close() error {
-	defer s.release()
-	return s.Snapshot.Close()
-}
+func (s *watchedSnapshot) Close() error { return s.remove() }

@@ -76,9 +76,10 @@ func (p scratchPlace) keeps(diskBytes int64) int64 {
 // errNoSpace is the error if there is too little disk space for a snapshot.
 var errNoSpace = errors.New("not enough disk space to create a snapshot")
 
-// check returns an error unless the file may grow by this many bytes, to fileBytes. p.used includes them already. It
-// measures the disk each time, because the store and other programs write there too.
-func (p scratchPlace) check(fileBytes, bytes int64) error {
+// check returns an error unless a file may grow by this many bytes, which p.used includes already. About later bytes
+// will follow them, and the error counts those too. It measures the disk each time, because the store and other
+// programs write there too.
+func (p scratchPlace) check(bytes, later int64) error {
 	parent := p.fs.PathDir(p.dir)
 	if p.used.Load() > p.most {
 		return fmt.Errorf("%w: %s is in memory, of which snapshots may take %s", errNoSpace, parent, shell.Size(p.most))
@@ -90,11 +91,20 @@ func (p scratchPlace) check(fileBytes, bytes int64) error {
 	if err != nil {
 		return fmt.Errorf("check the free disk space: %w", err)
 	}
-	if kept := p.keeps(int64(usage.TotalBytes)); int64(usage.AvailBytes)-bytes < kept {
-		return fmt.Errorf("%w: its temporary file needs at least %s in %s, where %s must stay free",
-			errNoSpace, shell.Size(fileBytes), parent, shell.Size(kept))
+	if missing := bytes + p.keeps(int64(usage.TotalBytes)) - int64(usage.AvailBytes); missing > 0 {
+		return fmt.Errorf("%w: its temporary file needs about %s more in %s", errNoSpace, shell.Size(missing+later), parent)
 	}
 	return nil
+}
+
+// isCrowded reports whether writes have used half of the room that was left for them beside the files of snapshots.
+// The member will soon refuse writes.
+func (p scratchPlace) isCrowded() bool {
+	if p.verdict == nil {
+		return false
+	}
+	usage, err := directory.Usage(p.fs, p.fs.PathDir(p.dir))
+	return err == nil && int64(usage.AvailBytes) < p.keeps(0)-p.reserve/writesShare/2
 }
 
 // lacks returns how much more must be free for a file of this size. It is 0 if that is unknown. For the disk of the

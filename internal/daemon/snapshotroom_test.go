@@ -40,11 +40,15 @@ func TestRoomOfASnapshot(t *testing.T) {
 		}
 		for file := int64(50); file < 8*reserve; file += 50 {
 			harms := verdictAt(free - file - reserve/4).DiskFull
-			err, lacks := place(free).check(file, file), place(free).lacks(file)
+			err, lacks := place(free).check(file, 0), place(free).lacks(file)
 			if errors.Is(err, errNoSpace) != harms || lacks > 0 != harms {
 				t.Fatalf("a file of %d with %d free: %v, and it lacks %d", file, free, err, lacks)
 			}
-			if err := place(free+lacks).check(file, file); err != nil {
+			// The first write of the file fails with the same figure.
+			if first := place(free).check(1, file-1); first != nil && first.Error() != err.Error() {
+				t.Fatalf("a file of %d with %d free: %v, but at its first byte: %v", file, free, err, first)
+			}
+			if err := place(free+lacks).check(file, 0); err != nil {
 				t.Fatalf("a file of %d with %d free, and the %d that it lacked: %v", file, free, lacks, err)
 			}
 		}

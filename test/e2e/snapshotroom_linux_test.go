@@ -11,6 +11,9 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
 )
 
 // TestRoomForSnapshotSaveIntegration saves a snapshot on a disk that is a third full. With less room than
@@ -75,4 +78,26 @@ func TestRoomForSnapshotSaveIntegration(t *testing.T) {
 
 	restart("--scratch-dir=" + t.TempDir())
 	saves()
+
+	// A client that stops reading loses its snapshot when the disk fills, and the room of the file comes back.
+	c.leave(0, 7*c.reserve)
+	restart()
+	maintenance := pb.NewMaintenanceClient(c.client.ActiveConnection())
+	stream, err := maintenance.Snapshot(within(t), &pb.SnapshotRequest{}, grpc.WaitForReady(true))
+	c.must(err)
+	_, err = stream.Recv()
+	c.must(err)
+	c.leave(0, c.reserve)
+	c.until("the snapshot's file is deleted", func(context.Context) error {
+		if free := c.free(0); free < 2*c.reserve {
+			return fmt.Errorf("%d bytes are free", free)
+		}
+		return nil
+	})
+	for err == nil {
+		_, err = stream.Recv()
+	}
+	if !strings.Contains(err.Error(), "writes need its disk space") {
+		t.Errorf("the snapshot has ended with %v", err)
+	}
 }

@@ -56,7 +56,7 @@ func (f *facts) checkSpace(r *findingList, m *member) {
 	if lacks := told.reclaimLacks; lacks.above(0) {
 		r.add("reclaim-blocked", m, "room", sizeAtLeast(lacks.value))
 	}
-	if lacks := told.snapshotSaveLacks; lacks.above(0) && !verdict.DiskFull { // a full disk has its own finding
+	if lacks := told.snapshotSaveLacks; lacks.above(0) {
 		r.add("snapshot-save-no-room", m, "room", sizeAtLeast(lacks.value))
 	}
 	if left := told.diskLeft; left.above(0) && left.below(forecast.Horizon) {

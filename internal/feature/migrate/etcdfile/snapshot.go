@@ -141,7 +141,7 @@ func (s *Snapshot) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// Close deletes the snapshot.
+// Close deletes the snapshot. It may run beside Read, which then fails with io.ErrClosedPipe.
 func (s *Snapshot) Close() error {
 	_ = s.pipe.Close() // never fails
 	<-s.stopped
