@@ -100,6 +100,8 @@ holdfast_live_bytes 1e6
 			"holdfast_space_set_aside_bytes 2.1e6", "holdfast compaction 7", "small parts"},
 		{`holdfast_space_lacking{cause="disk"} 1` + "\nholdfast_space_uncovered_bytes 0\n" +
 			"holdfast_space_set_aside_bytes 2.9e6", "2.9 MB are set aside", "holdfast compaction"},
+		{`holdfast_space_lacking{cause="disk"} 1` + "\nholdfast_space_uncovered_bytes 0\n" +
+			"holdfast_space_merge_room_bytes 2.1e6\nholdfast_garbage_bytes 9e5", "frees that by itself", "compaction"},
 		{`holdfast_space_lacking{cause="disk"} 1` + "\nholdfast_space_uncovered_bytes 7.12e6\n" +
 			"holdfast_space_set_aside_bytes 9e6", "until you free 7.2 MB", "did not fit"},
 	} {

@@ -12,7 +12,8 @@ func (f *facts) addNoSpace(r *findingList, m *member) {
 		args = append(args, "live", size(live), "quota", size(quota), "target", size(max(target, 0)),
 			"needed", sizeAtLeast((live+6)/7*8), "revision", m.status.Header.Revision,
 			"missing", sizeAtLeast(v.Uncovered), "aside", size(v.SetAside),
-			"room", sizeAtLeast(m.metrics.reclaimLacks.or(0)), "pinned", size(m.pinnedBytes()))
+			"room", sizeAtLeast(m.metrics.reclaimLacks.or(0)), "pinned", size(m.pinnedBytes()),
+			"garbage", size(m.metrics.garbage.or(0)))
 		if advice = m.wayOut(v); v.Uncovered > 0 {
 			advice += "\n" + adviceRoomToDelete
 		} else if v.Cause == space.NoDiskSpace && v.SetAside > v.Remainder {
@@ -46,6 +47,8 @@ func (m *member) wayOut(v space.Verdict) string {
 		return adviceHasSpace
 	case m.pinnedBytes() > 0:
 		return advicePinned
+	case v.Missing > 0 && m.metrics.garbage.above(v.Missing):
+		return adviceFreeing
 	case !hasHistory || history < v.Missing, v.Remainder < 0: // a compaction needs room too
 		return adviceNoSpace
 	case m.metrics.compacts.no():

@@ -65,7 +65,7 @@ type metrics struct {
 	freeBytes, diskBytes, reserve, liveBytes, quota maybe[int64]
 	snapshotSaveLacks                               maybe[int64]
 	setAside, uncovered, reclaimLacks, pinned       maybe[int64]
-	keptNames, mergeRoom                            maybe[int64]
+	keptNames, mergeRoom, garbage                   maybe[int64]
 	snapshotLacks, removedBytes                     maybe[int64]
 	leasesPostponed                                 maybe[int64]
 	lacking                                         space.Cause // it counts only if uncovered is known
@@ -177,6 +177,7 @@ func readMetrics(s samples) metrics {
 		reclaimLacks:    s.integer("holdfast_reclaim_missing_bytes"),
 		snapshotLacks:   s.integer("holdfast_snapshot_missing_bytes"),
 		removedBytes:    s.integer("holdfast_snapshot_removed_bytes"),
+		garbage:         s.integer("holdfast_garbage_bytes"),
 		pinned:          s.integer("holdfast_pinned_bytes"),
 		keptNames:       s.integer("holdfast_kept_names_bytes"),
 		leasesPostponed: s.integer("holdfast_leases_postponed"),

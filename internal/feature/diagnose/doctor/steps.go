@@ -152,6 +152,9 @@ const adviceRoomToDelete = "A large deletion can stop the member {name} until yo
 const adviceRoomToReclaim = "Free {room} on the member's disk, or enlarge it. " +
 	"The member needs that room to remove compacted data, and then does so by itself."
 
+const adviceFreeing = "Wait: the member has about {garbage} of compacted data, and frees that by itself. " +
+	"If the alarm stays for more than a few minutes, free space on the member's disk, or enlarge it."
+
 const adviceSetAside = "Of the free space, {aside} are set aside for deleting the keys. " +
 	"Each deletion releases its part."
 
