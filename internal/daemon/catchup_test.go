@@ -135,8 +135,8 @@ func second[T any](_ T, err error) error { return err }
 
 // startWithStaleMember returns a cluster whose disks have no room for a second store. One follower is cut off, and
 // needs a snapshot.
-func startWithStaleMember(t *testing.T, members int, flags ...string) (c *equalDisks, stale *membertest.Member) {
-	c = startOnEqualDisks(t, members, flags...)
+func startWithStaleMember(t *testing.T, members int) (c *equalDisks, stale *membertest.Member) {
+	c = startOnEqualDisks(t, members)
 	c.valueBytes = 50_000
 	c.fill(52)
 	stale = c.Others(c.Leader())[0]
@@ -214,34 +214,56 @@ func (r *stoppingReader) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// A client that has stopped reading a large response does not keep the store that its member gives up. So the member
-// catches up at once.
-func TestGivingUpAStoreEndsItsReaders(t *testing.T) {
-	membertest.Virtual(t, func(t *testing.T) {
-		c, stale := startWithStaleMember(t, 3, "--answer-budget-bytes=2MiB") // a list does not fit into memory
+// stallReaders begins a list and a backup at a member whose budget for answers is small, and does not read them.
+func (c *equalDisks) stallReaders(t *testing.T, m *membertest.Member) {
+	connect := func() *grpc.ClientConn {
 		dial := func(ctx context.Context, address string) (net.Conn, error) {
 			conn, err := membertest.Dialer(t)(ctx, "tcp", address)
 			return &stoppingReader{Conn: conn, left: 100_000, ended: t.Context().Done()}, err
 		}
-		conn, err := grpc.NewClient("passthrough:"+stale.ClientAddress, grpc.WithContextDialer(dial),
+		conn, err := grpc.NewClient("passthrough:"+m.ClientAddress, grpc.WithContextDialer(dial),
 			grpc.WithTransportCredentials(insecure.NewCredentials()))
 		if err != nil {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { _ = conn.Close() })
-		list := &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}, Serializable: true}
-		go func() { _, _ = pb.NewKVClient(conn).Range(t.Context(), list, grpc.MaxCallRecvMsgSize(1<<30)) }()
-		db := stale.Node().Replica.Machine().DB()
-		c.await("the response holds a view", func() bool { return db.Metrics().Snapshots.Count > 0 })
-		c.Net.HealAll()
-		c.await("the member gives up its store", stale.Node().Keyless)
-		for began := time.Now(); stale.Node().Keyless(); time.Sleep(100 * time.Millisecond) {
-			if time.Since(began) > 30*time.Second {
-				t.Fatal("the member stays keyless")
+		return conn
+	}
+	kv, list := pb.NewKVClient(connect()), &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}}
+	go func() { _, _ = kv.Range(t.Context(), list, grpc.MaxCallRecvMsgSize(1<<30)) }()
+	if _, err := holdfastpb.NewClusterClient(connect()).Backup(t.Context(), &holdfastpb.BackupRequest{}); err != nil {
+		t.Fatal(err)
+	}
+	time.Sleep(3 * time.Second)
+	if views := m.Node().Replica.Machine().DB().Metrics().Snapshots.Count; views < 2 {
+		t.Fatalf("the responses hold %d views", views)
+	}
+}
+
+// Clients that have stopped reading do not keep an old store whose space is needed: one that its member gives up, or
+// one beside which a snapshot only just fits.
+func TestGivingUpAStoreEndsItsReaders(t *testing.T) {
+	for name, percent := range map[string]int64{"no room for two stores": 52, "just room for two": 39} {
+		membertest.RunVirtual(t, name, func(t *testing.T) {
+			c := startOnEqualDisks(t, 3, "--answer-budget-bytes=2MiB")
+			c.valueBytes = 50_000
+			c.fill(percent)
+			stale := c.Others(c.Leader())[0]
+			c.stallReaders(t, stale)
+			c.Isolate(stale)
+			c.outrun(stale)
+			const old = "data/store-1/"
+			if diskOf(stale).Used(old) == 0 {
+				t.Fatal("the first store has another name")
 			}
-		}
-		c.verify(stale)
-	})
+			c.Net.HealAll()
+			time.Sleep(30 * time.Second)
+			if left := diskOf(stale).Used(old); left > 0 || gaveUpStore(stale) != (percent > 50) {
+				t.Fatalf("the old store has %d bytes, and the member has given it up: %v", left, gaveUpStore(stale))
+			}
+			c.verify(stale)
+		})
+	}
 }
 
 // TestStaleMembersKeepTheirStores lets two of five members return while one of the other three is down. Each of them

@@ -162,6 +162,8 @@ func (f *fakeNode) WaitCompacted(context.Context, ident.Revision) error { return
 
 func (f *fakeNode) AwaitReclaimed(context.Context) error { return nil }
 
+func (f *fakeNode) MustRelease(*mvcc.Store) bool { return false }
+
 func (f *fakeNode) Verdict() (health.Verdict, <-chan struct{}) {
 	return health.Verdict{}.With(health.Quarantined, f.Corrupt()), nil
 }

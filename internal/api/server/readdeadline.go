@@ -46,11 +46,13 @@ func (all *largeAnswers) startReadDeadline(ctx context.Context, minTime time.Dur
 	return all.endLateReader(ctx, minTime, minTime, func() bool { return false })
 }
 
-// startViewDeadline is startReadDeadline for a response that holds a view of the store. It also ends the call soon
-// after the member has begun to refuse its data. The rest of the response would fail anyway, and the member may have
-// given up that store, and wait for its disk space.
+// startViewDeadline is startReadDeadline for a response that holds a view of the current store. It also ends the call
+// soon after that store is in the way. If the member refuses its data, the rest of the response would fail anyway, and
+// the member may have given the store up.
 func (all *largeAnswers) startViewDeadline(ctx context.Context, minTime time.Duration) (markRead func()) {
-	return all.endLateReader(ctx, min(minTime, all.s.o.ReadTime/10), minTime, all.s.refusesData)
+	s, kv := all.s, all.s.node.KV()
+	inTheWay := func() bool { return s.refusesData() || s.node.MustRelease(kv) }
+	return all.endLateReader(ctx, min(minTime, s.o.ReadTime/10), minTime, inTheWay)
 }
 
 // endLateReader is startReadDeadline. It first looks at the call after firstLook, and from then on also ends it if it

@@ -117,6 +117,8 @@ type Node interface {
 	WaitCompacted(ctx context.Context, revision ident.Revision) error
 	// AwaitReclaimed waits, on a full disk, until the space of those versions is free. It may return store.ErrNoRoom.
 	AwaitReclaimed(ctx context.Context) error
+	// MustRelease reports whether the readers of a replaced store must end, because its disk space is needed.
+	MustRelease(*mvcc.Store) bool
 	// Verdict returns whether the member serves, and a channel that is closed when its health.State changes.
 	Verdict() (health.Verdict, <-chan struct{})
 	// Damaged reports whether the store is damaged, so that nothing may read it.

@@ -16,6 +16,7 @@ import (
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/machine"
 	"holdfast/internal/state/mvcc"
+	"holdfast/internal/storage/store"
 )
 
 // The budget limits the memory of all large answers until their clients have read them. A chunk with Rows is lazy: its
@@ -94,11 +95,14 @@ func (s *Server) sendWithIdleTimeout(what string, release func() error, send fun
 }
 
 // sendWithTimeout runs send on a new goroutine, then releases what send has read from, and returns the result for the
-// handler. It gives up with the error late when send has not called progress for --view-max-age. When the handler
-// returns, the stream ends, and with it a send that is blocked by the client.
+// handler. It gives up with the error late when send has not called progress for --view-max-age. It also gives up when
+// the store must be released. When the handler returns, the stream ends, and with it a send that is blocked by the
+// client.
 func (s *Server) sendWithTimeout(late error, stopping <-chan struct{}, release func() error, send func(progress func()) error) error {
 	limit := time.NewTimer(s.o.Settings.ViewMaxAge)
 	defer limit.Stop()
+	kv, checks := s.node.KV(), time.NewTicker(s.o.ReadTime/10)
+	defer checks.Stop()
 	sent, panicked := make(chan error, 1), make(chan any, 1)
 	go func() {
 		defer func() {
@@ -110,20 +114,26 @@ func (s *Server) sendWithTimeout(late error, stopping <-chan struct{}, release f
 		_ = release()
 		sent <- err
 	}()
-	select {
-	case err := <-sent:
-		if err != nil {
-			return s.readFailed(err)
+	for {
+		select {
+		case err := <-sent:
+			if err != nil {
+				return s.readFailed(err)
+			}
+			return nil
+		case p := <-panicked:
+			panic(p) // on the handler's goroutine it stops the member
+		case <-stopping:
+			return status.Error(codes.Unavailable, "etcdserver: server stopped")
+		case <-s.node.CorruptNotify():
+			return s.dataRefusal()
+		case <-limit.C:
+			return late
+		case <-checks.C:
+			if s.node.MustRelease(kv) {
+				return rpcerror.Status(store.ErrReplaced)
+			}
 		}
-		return nil
-	case p := <-panicked:
-		panic(p) // on the handler's goroutine it stops the member
-	case <-stopping:
-		return status.Error(codes.Unavailable, "etcdserver: server stopped")
-	case <-s.node.CorruptNotify():
-		return s.dataRefusal()
-	case <-limit.C:
-		return late
 	}
 }
 

@@ -70,7 +70,7 @@ func (n *Node) initQueues() {
 		Limited: n.limited.Report, AskAllowance: n.askAllowance,
 	})
 	n.hub = watch.New(n.KV(), watch.Options{
-		ViewMaxAge: s.ViewMaxAge, Writers: n.Writers,
+		ViewMaxAge: s.ViewMaxAge, MustRelease: n.MustRelease, Writers: n.Writers,
 		RingBytes: s.WatchCacheBytes, RingMaxBytes: min(watch.DefaultRingGrowth*s.WatchCacheBytes, s.MemoryShare(16)),
 		Streams: int(s.MaxWatchStreams), Watchers: int(s.MaxWatches), WatcherBytes: s.MaxWatchBytes,
 	})

@@ -90,6 +90,10 @@ func (n *Node) MayPin() int64 {
 	return n.current.Load().jobs.Garbage().MayPin()
 }
 
+// MustRelease reports whether the readers of a store must end, because another store has replaced it, and the disk has
+// no space to spare for both.
+func (n *Node) MustRelease(kv *mvcc.Store) bool { return kv != n.KV() && n.SpareDiskBytes() < 0 }
+
 // Purge is maintenance.Jobs.Purge for the current store. Purges run one at a time. It also has the errors of ReadIndex.
 func (n *Node) Purge(ctx context.Context) (maintenance.Purged, error) {
 	// A member that lags would otherwise purge before it has applied the compaction.

@@ -43,6 +43,8 @@ type Options struct {
 	HistoryBytes int64 // bytes read for clients and not taken yet; above it, passes are small
 
 	ViewMaxAge time.Duration // how long a huge revision is protected from compactions while it is sent; 0 means not at all
+	// MustRelease reports whether that protection must end early for a store. It may be nil.
+	MustRelease func(*mvcc.Store) bool
 
 	Streams           int   // open at a time
 	StreamsPerClient  int   // open on one connection; 0 means a fifth of Streams

@@ -91,7 +91,7 @@ func (c *catchUp) readLarge(ctx context.Context, view *mvcc.View, rev ident.Revi
 	if err == nil && len(omitted) > 0 {
 		read.source = &source{view: view, rev: rev, omitted: omitted}
 		ctx, read.source.release = context.WithTimeout(ctx, c.hub.o.ViewMaxAge)
-		context.AfterFunc(ctx, read.source.close)
+		go read.source.closeInTime(ctx, c.hub.o.MustRelease)
 	}
 	return places, rev, err
 }

@@ -3,6 +3,7 @@ package watch
 import (
 	"context"
 	"sync"
+	"time"
 
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/mvcc"
@@ -32,6 +33,18 @@ type source struct {
 	mu     sync.RWMutex
 	view   *mvcc.View
 	closed bool
+}
+
+// closeInTime closes the view when ctx ends, or when its store must be released.
+func (s *source) closeInTime(ctx context.Context, mustRelease func(*mvcc.Store) bool) {
+	defer s.close()
+	for mustRelease == nil || !mustRelease(s.view.Store()) {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(time.Second):
+		}
+	}
 }
 
 func (s *source) close() {
