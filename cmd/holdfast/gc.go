@@ -7,7 +7,7 @@ import (
 	"runtime/metrics"
 	"time"
 
-	"holdfast/internal/lib/latecollect"
+	"holdfast/cmd/holdfast/latecollect"
 )
 
 // By default, the Go runtime starts a garbage collection when the heap has doubled. This wastes

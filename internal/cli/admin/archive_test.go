@@ -129,7 +129,7 @@ func (s *ledger) archive() {
 	a := archiver.New(archiver.Config{Node: s.seat.Node, Clock: s.clock, Recent: recent, Times: s.seat.Times,
 		Integrity: confirmed{}, ObjectStore: s.place, Location: "place", Retention: 720 * time.Hour, BootID: s.seat.Node.Boot,
 		Keyring: s.ring,
-		Spool: s.spool, SpoolBytes: 1 << 20, Logger: zap.NewNop(), Metrics: archiver.NewMetrics(prometheus.NewRegistry()), FanIn: 4})
+		Spool:   s.spool, SpoolBytes: 1 << 20, Logger: zap.NewNop(), Metrics: archiver.NewMetrics(prometheus.NewRegistry()), FanIn: 4})
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error)
 	go func() { done <- a.Run(ctx) }()
