@@ -62,7 +62,7 @@ func newLeaky(t *testing.T, members int, flags ...string) *leaky {
 	return c
 }
 
-func (c *leaky) start(members ...*membertest.Member) {
+func (c *leaky) startSlowly(members ...*membertest.Member) {
 	for _, m := range members {
 		m.Launch()
 	}
@@ -116,7 +116,7 @@ func TestShortageOfOneVoterIntegration(t *testing.T) {
 		// It leads at first, so its successor must know how old the history is. It does not know that itself.
 		other.Config.AutoCompactionRetention, other.Config.LeaderPriority = "0s", 1
 		unset.LeaderPriority = -1
-		c.start(c.Members...)
+		c.startSlowly(c.Members...)
 		for range 8 {
 			c.overwrite(300_000)
 			time.Sleep(time.Minute)
@@ -137,7 +137,7 @@ func TestShortageOfOneVoterIntegration(t *testing.T) {
 			other.Stop()
 			other.Config = unset
 			other.Config.AuditLog = path
-			c.start(other)
+			c.startSlowly(other)
 		}
 		expect("with an explicit 0", 0, 0)
 		restartWithAuditLog(t.TempDir()) // a directory cannot be written
@@ -156,7 +156,7 @@ func TestRetentionAcrossRestarts(t *testing.T) {
 	membertest.Virtual(t, func(t *testing.T) {
 		c := newLeaky(t, 1, "--auto-compaction-retention=1h")
 		for life := range 4 {
-			c.start(c.Members...)
+			c.startSlowly(c.Members...)
 			c.overwrite(10)
 			time.Sleep(25 * time.Minute)
 			compacted := c.Members[0].Node().Applied().Compacted
@@ -174,7 +174,7 @@ func TestNamesForBackupsYieldToAShortage(t *testing.T) {
 	skipIfShort(t)
 	membertest.Virtual(t, func(t *testing.T) {
 		c := newLeaky(t, 1)
-		c.start(c.Members...)
+		c.startSlowly(c.Members...)
 		n := c.Members[0].Node()
 		backUp := func(since *backupsource.Point) *backupsource.Backup {
 			b, err := backupsource.Open(t.Context(), n, since)

@@ -107,7 +107,7 @@ In the simple format this prints the settings with which the new member is to be
 		if note := shell.DifferingNote(differing); err == nil && note != "" {
 			fmt.Fprintln(cmd.ErrOrStderr(), note)
 		}
-		return err
+		return explainUnhealthy(cmd, err)
 	})
 	return cmd
 }
@@ -133,14 +133,19 @@ func memberRemoveCommand(f *connect.Program) *cobra.Command {
 		if err == nil && listed {
 			fmt.Fprintf(cmd.ErrOrStderr(), stillListedNote, id)
 		}
-		if errors.Is(err, rpctypes.ErrUnhealthy) && terminal.IsHoldfast(cmd) {
-			return &cmdline.Error{Code: cmdline.ExitFailed, Err: rpctypes.ErrUnhealthy,
-				Hint: "Nothing was changed. A majority of the remaining voters must be healthy, and connected for 5 s. " +
-					"\"holdfast status\" names those that are not."}
-		}
-		return err
+		return explainUnhealthy(cmd, err)
 	})
 	return cmd
+}
+
+// explainUnhealthy adds a hint to etcd's bare refusal of a change that would endanger the majority.
+func explainUnhealthy(cmd *cobra.Command, err error) error {
+	if !errors.Is(err, rpctypes.ErrUnhealthy) || !terminal.IsHoldfast(cmd) {
+		return err
+	}
+	return &cmdline.Error{Code: cmdline.ExitFailed, Err: rpctypes.ErrUnhealthy,
+		Hint: "Nothing was changed. A majority of the voters after the change must be healthy, and connected " +
+			"for 5 s. \"holdfast status\" names those that are not."}
 }
 
 func memberUpdateCommand(f *connect.Program) *cobra.Command {

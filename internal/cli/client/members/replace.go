@@ -266,7 +266,8 @@ func (s membership) checkQuorum(isAlive func(*etcdserverpb.Member) bool) error {
 	}
 	count := len(voters.Incoming)
 	return cmdline.WithExitCode(cmdline.ExitFailed, fmt.Errorf("of the %d voting members, %d must be up apart from "+
-		"the one to replace, but only %d are (no answer from %s at their client URLs): bring one of them back first",
+		"the one to replace, but only %d are (no answer from %s at their client URLs): "+
+		"bring one of them back first. A member may run and still not answer; \"holdfast status\" says why",
 		count, quorum.Needed(count), len(up), strings.Join(silent, ", ")))
 }
 

@@ -192,12 +192,15 @@ var memberConditions = []condition{
 	{"history-fills-disk", Warning,
 		"History is filling the disk of {endpoint}: it takes {history}, {free} are free, and there is no " +
 			"auto-compaction.",
-		onlyTheManual,
+		"A cluster without a retention compacts by itself only if all voters answer, run this release under the " +
+			"name holdfast, and have no retention setting, not even 0. It does not while it can fail back, nor " +
+			"after another compaction in the same shortage. See {manual}.",
 		hidesAtMember("no-compaction")},
 	{"history-will-shrink", Warning,
 		"History takes {history} at {endpoint}, and {free} are free. When space is short, the cluster will discard " +
 			"the older half of it, but nothing of the last hour.",
-		"If you need that history, enlarge the disk. To choose how much is kept, see {manual}.", nil},
+		"If you need that history, enlarge the disk. If little of it is older than an hour, nothing is discarded, " +
+			"and the disk still becomes full. To choose how much is kept, see {manual}.", nil},
 	{"near-quota", Warning, "The member at {endpoint} uses {share} of its quota: {used} of {quota}.",
 		"Delete keys that are not needed, or raise --quota-backend-bytes before writes are refused.", nil},
 	{"little-disk-space", Warning, "Only {free} are free on the disk of {endpoint}.",

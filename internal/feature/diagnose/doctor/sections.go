@@ -37,7 +37,7 @@ var sections = []struct {
 	{"operations/disk-space.md#room-for-snapshot-save", []string{"snapshot-save-no-room"}},
 	{"operations/disk-space.md#no-room-for-a-snapshot", []string{"keyless-mark"}},
 	{"operations/disk-space.md#the-disk-is-full", []string{
-		"alarm-no-space", "reclaim-blocked", "disk-filling", "growing-prefix", "history-fills-disk",
+		"alarm-no-space", "reclaim-blocked", "disk-filling", "growing-prefix",
 		"little-disk-space", "no-room-to-delete", "expiry-postponed"}},
 	{"operations/troubleshooting.md#a-member-refuses-to-start", []string{
 		"directory-disowned", "start-refused", "data-nearby"}},
@@ -67,7 +67,7 @@ var sections = []struct {
 	{"operations/sites.md#lose-the-main-site", []string{"old-site-runs", "one-voter"}},
 	{"operations/install.md#three-machines", []string{
 		"advertised-localhost", "peer-localhost", "advertised-unreachable", "secret-readable"}},
-	{"operations/disk-space.md#when-no-retention-is-set", []string{"history-will-shrink"}},
+	{"operations/disk-space.md#when-no-retention-is-set", []string{"history-fills-disk", "history-will-shrink"}},
 	{"operations/install.md#production-checklist", []string{"clocks-apart", "no-compaction"}},
 	{"operations/install.md#what-is-where", []string{
 		"no-directory", "not-a-directory", "directory-unreadable", "directory-in-use", "directory-open",
