@@ -59,6 +59,18 @@ func TestMissingRoom(t *testing.T) {
 		"The member m1 needs 7.4 MB more disk space to remove compacted data.")
 }
 
+// The room that the next "snapshot save" is likely to lack is a finding, which names the way out.
+func TestNoRoomForSnapshotSave(t *testing.T) {
+	t.Parallel()
+	c := model{{id: 1, running: true, index: 10}}
+	o := c.overview(c[0])
+	o.Members[0].Metrics = "holdfast_snapshot_save_missing_bytes 0\n"
+	absent(t, Summarize(o, nil).Findings, "snapshot-save-no-room")
+	o.Members[0].Metrics = "holdfast_snapshot_save_missing_bytes 7310000\n"
+	expect(t, Summarize(o, nil).Findings, "snapshot-save-no-room",
+		"needs about 7.4 MB more on its disk or in --scratch-dir.")
+}
+
 // A member that cannot catch up names the space that it lacks, and what removed/ takes.
 func TestNoRoomForASnapshot(t *testing.T) {
 	t.Parallel()
