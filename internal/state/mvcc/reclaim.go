@@ -158,7 +158,8 @@ func (s *Store) needsMerge() bool {
 func (s *Store) garbagePresses(garbage int64) bool {
 	size := s.db.Usage()
 	if s.replaced.guessed(s.sweptRevision()) {
-		garbage = max(garbage, int64(size/guessedShare))
+		// An earlier run may have been interrupted between its sweep and the end of its merges.
+		garbage = max(garbage, int64(size/guessedShare), int64(s.db.DeletedBytes()))
 	}
 	return uint64(max(garbage, 0)) > s.db.ToleratedGarbage(size)
 }

@@ -41,6 +41,10 @@ func (db *DB) Deletions() (written, merged uint64) {
 	return db.monitor.deletions.written.Load(), merged
 }
 
+// DeletedBytes returns Pebble's estimate of the records that deletions in its tables have yet to free. Unlike the
+// counts of sweeps, it survives a crash. After a start it is too low until Pebble has read its tables; see Changed.
+func (db *DB) DeletedBytes() uint64 { return db.Metrics().Table.Garbage.PointDeletionsBytesEstimate }
+
 // SweepRoom returns the disk space for the deletions of a sweep and for their merge. That is the free space beyond the
 // reserve and the room for deletions. If that is little, the sweep must borrow from the reserve.
 func (db *DB) SweepRoom() uint64 {

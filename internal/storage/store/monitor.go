@@ -122,8 +122,9 @@ func (a *monitor) listener() *pebble.EventListener {
 			a.flushes.Add(1)
 			wakeup.Signal(a.changed)
 		},
-		WriteStallBegin: func(pebble.WriteStallBeginInfo) { a.stalled.Store(true) },
-		WriteStallEnd:   func() { a.stalled.Store(false) },
+		TableStatsLoaded: func(pebble.TableStatsInfo) { wakeup.Signal(a.changed) },
+		WriteStallBegin:  func(pebble.WriteStallBeginInfo) { a.stalled.Store(true) },
+		WriteStallEnd:    func() { a.stalled.Store(false) },
 	}
 }
 
