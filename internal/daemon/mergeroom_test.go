@@ -143,10 +143,11 @@ func TestUpgradeBeginsWithoutMergeRoom(t *testing.T) {
 		m.startOn(m.disk) // flushes the store
 		m.reserve = tightReserve
 		const little = tightReserve * 11 / 8
-		m.disk.Leave(little)
+		m.disk.Show(little) // a fixed figure, because the log gives space back at times of its own
 		m.startOn(m.disk)
 		putWith := func(free int64) error {
-			m.leave(free)
+			m.disk.Show(free)
+			time.Sleep(3 * time.Second)
 			_, err := m.client.Put(within(t), time.Now().String(), notSmall)
 			return err
 		}
