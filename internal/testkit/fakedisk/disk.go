@@ -111,10 +111,20 @@ func (d *Disk) Resize(capacity int64) { d.change(func() { d.capacity = capacity 
 
 // Take lets another program take this many bytes more, or give some back. What it gives back beyond its own enlarges
 // the disk.
-func (d *Disk) Take(bytes int64) { d.change(func() { d.taken += bytes }) }
+func (d *Disk) Take(bytes int64) {
+	d.change(func() {
+		d.syncDirectories("")
+		d.taken += bytes
+	})
+}
 
 // Leave lets another program take or give back so much that this many bytes are free.
-func (d *Disk) Leave(free int64) { d.change(func() { d.taken = d.capacity - d.used - free }) }
+func (d *Disk) Leave(free int64) {
+	d.change(func() {
+		d.syncDirectories("")
+		d.taken = d.capacity - d.used - free
+	})
+}
 
 // Show makes the disk report this much free space from now on, whatever its files take. It is for tests of what a
 // member decides at a given figure.

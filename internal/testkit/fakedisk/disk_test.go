@@ -69,3 +69,15 @@ func TestPlanCut(t *testing.T) {
 		t.Errorf("the image has %d of %d bytes: %v", d.Image().Used(""), d.Used(""), err)
 	}
 }
+
+// A power cut brings back no file whose space another program has taken.
+func TestTakenSpaceStaysFree(t *testing.T) {
+	d := New(1000)
+	if err := errors.Join(d.MkdirAll("a", 0o700), write(d, "a/one", 300), d.Remove("a/one")); err != nil {
+		t.Fatal(err)
+	}
+	d.Leave(100)
+	if left := d.Cut(0, 0); left.Free() != 100 {
+		t.Errorf("after a power cut %d bytes are free", left.Free())
+	}
+}

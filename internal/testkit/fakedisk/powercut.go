@@ -34,6 +34,20 @@ func (d *Disk) cut(unsyncedPercent int, seed uint64) *Disk {
 	return left
 }
 
+// syncDirectories makes the names below a directory durable. A file system does that before it gives the space of a
+// removed file to another. Otherwise a power cut would bring back a file whose space the other program has.
+func (d *Disk) syncDirectories(dir string) {
+	if f, err := d.OpenDir(dir); err == nil {
+		_, _ = f.Sync(), f.Close() // neither fails in memory
+	}
+	names, _ := d.List(dir)
+	for _, name := range names {
+		if name = clean(dir + "/" + name); d.files[name] == nil {
+			d.syncDirectories(name)
+		}
+	}
+}
+
 // PlanCut makes the disk keep what a power cut would leave just before one of the next syncs, counted from 1.
 func (d *Disk) PlanCut(syncs int) {
 	d.mu.Lock()
