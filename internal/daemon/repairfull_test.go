@@ -127,7 +127,9 @@ func TestRepairWithoutRoomForOneStore(t *testing.T) {
 		w := startWrongMember(t, tightReserve/2)
 		time.Sleep(3 * time.Second)
 		w.put(150)
-		w.disk.Leave(5<<20 - w.disk.Used(storeFiles)) // the keys take 7 MB now
+		time.Sleep(3 * time.Second) // the member takes what it can of those
+		// The keys take 7 MB now. The little that stays free is for the placeholder of the member's store.
+		w.disk.Leave(tightReserve / 4)
 		if err := w.repair(); err == nil || !strings.Contains(err.Error(), "it takes about") {
 			t.Fatalf("the repair says: %v", err)
 		}
