@@ -265,13 +265,13 @@ func (n *night) operate() {
 	n.expect(2, `was removed from the cluster`)
 	n.expect(2, `the alarm NOSPACE of member 7 was cleared`)
 	n.expect(2, `%s cleared an alarm`, who)
-	n.expect(2, `%s began a backup`, who)
+	n.expect(2, `%s stored a backup`, who)
 	n.must(client.MemberRemove(ctx, added.Member.ID))
 	n.must(client.AlarmDisarm(ctx, &clientv3.AlarmMember{}))
-	backup, err := holdfastpb.NewClusterClient(client.ActiveConnection()).Backup(ctx, &holdfastpb.BackupRequest{})
-	for err == nil {
-		_, err = backup.Recv()
-	}
+	cluster := holdfastpb.NewClusterClient(client.ActiveConnection())
+	parts, err := all(cluster.Backup(ctx, &holdfastpb.BackupRequest{}))
+	n.must(nil, err)
+	n.must(cluster.ConfirmBackup(ctx, &holdfastpb.ConfirmBackupRequest{Mark: parts[0].Mark}))
 }
 
 // After a series of incidents and a restart of all members, the record names each cause, time and culprit once.

@@ -195,11 +195,18 @@ func TestBackupBesideArchive(t *testing.T) {
 	w.visit(at + "#/backups")
 	w.sees("Current as of")
 	w.sees("No backup is recorded.")
-	backup, err := holdfastpb.NewClusterClient(c.ActiveConnection()).Backup(servertest.Within(t), &holdfastpb.BackupRequest{})
+	cluster := holdfastpb.NewClusterClient(c.ActiveConnection())
+	backup, err := cluster.Backup(servertest.Within(t), &holdfastpb.BackupRequest{})
+	var mark uint64 // the first response has it
 	for err == nil {
-		_, err = backup.Recv()
+		var part *holdfastpb.BackupResponse
+		part, err = backup.Recv()
+		mark = max(mark, part.GetMark())
 	}
 	if err != io.EOF {
+		t.Fatal(err)
+	}
+	if _, err := cluster.ConfirmBackup(servertest.Within(t), &holdfastpb.ConfirmBackupRequest{Mark: mark}); err != nil {
 		t.Fatal(err)
 	}
 	put(t, c, "a", "2")
