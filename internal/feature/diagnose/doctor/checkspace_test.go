@@ -68,7 +68,7 @@ func TestNoRoomForSnapshotSave(t *testing.T) {
 	absent(t, Summarize(o, nil).Findings, "snapshot-save-no-room")
 	o.Members[0].Metrics = "holdfast_snapshot_save_missing_bytes 7310000\n"
 	expect(t, Summarize(o, nil).Findings, "snapshot-save-no-room",
-		"needs about 7.4 MB more on its disk or in --scratch-dir.")
+		`For "snapshot save", the member m1 needs about 7.4 MB more on its disk or in --scratch-dir.`)
 }
 
 // A member that cannot catch up names the space that it lacks, and what removed/ takes.
