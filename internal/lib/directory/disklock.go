@@ -44,11 +44,14 @@ func lockOnDisk(fs vfs.FS, dir, name string, flag int) (io.Closer, error) {
 	if err != nil {
 		return nil, errors.Join(err, l.dir.Close())
 	}
-	if err := setLock(l.file, flag == os.O_RDONLY); err != nil {
-		if isHeld(err) {
-			err = ErrHeld
-		}
-		return nil, errors.Join(err, l.file.Close(), l.dir.Close())
+	shared := flag == os.O_RDONLY
+	if err = setLock(l.file, shared); isHeld(err) {
+		err = ErrHeld
+	} else if err == nil && !shared {
+		err = claim(l.dir)
+	}
+	if err != nil {
+		return nil, errors.Join(err, l.release())
 	}
 	owned.dirs = append(owned.dirs, l.identity)
 	return l, nil
@@ -66,6 +69,12 @@ func (l *diskLock) Close() error {
 	}
 	l.closed = true
 	owned.dirs = slices.DeleteFunc(owned.dirs, l.locks)
+	return l.release()
+}
+
+// release unlocks and closes. The claim ends first, so that the next owner of the file does not meet it.
+func (l *diskLock) release() error {
+	releaseLock(l.dir)
 	releaseLock(l.file)
 	return errors.Join(l.file.Close(), l.dir.Close())
 }

@@ -18,7 +18,7 @@ var (
 )
 
 // Take locks the directory dir until the returned lock is closed. Other processes see the lock on the
-// file name in dir, which is created if it is missing.
+// file name in dir, which is created if it is missing. On Linux they also see it after that file was deleted.
 //
 // Within a process, a directory is identified by its device and inode, so a symbolic link or a bind
 // mount does not get a second lock. On Linux the lock belongs to the open file. A POSIX record lock

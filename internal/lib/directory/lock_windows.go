@@ -15,6 +15,9 @@ func releaseLock(file *os.File) {
 	_ = windows.UnlockFileEx(windows.Handle(file.Fd()), 0, 1, 0, &windows.Overlapped{})
 }
 
+// claim does nothing, because nobody can delete a lock file that is open.
+func claim(*os.File) error { return nil }
+
 // openTurn opens what the calls of UpdateFile in dir lock. Windows cannot lock the directory itself.
 func openTurn(dir string) (*os.File, error) {
 	return os.OpenFile(filepath.Join(dir, ".holdfast.lock"), os.O_RDWR|os.O_CREATE, 0o600)

@@ -115,7 +115,7 @@ func (d *Dir) lockIn(dir string) (io.Closer, error) {
 			"it. Stop that member first, or give --data-dir another path.", dir)
 	case errors.Is(err, directory.ErrHeld):
 		return nil, newOpenError(ErrLocked, "The data directory %s is in use by another process. Stop that process first, or give "+
-			"--data-dir another path. The command \"fuser -v %s\" shows which process it is.", dir, name)
+			"--data-dir another path. The command \"fuser -v %s %[1]s\" shows which process it is.", dir, name)
 	case err != nil:
 		return nil, fmt.Errorf("lock %s: %w", name, err)
 	}
