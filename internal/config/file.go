@@ -32,7 +32,7 @@ func (c *Config) decodeFile(path string, content []byte, lenient bool) (map[stri
 	if err != nil {
 		return nil, nil, inFile(path, err)
 	}
-	keys, warnings, err := readDocument(path, text)
+	keys, warnings, err := c.readDocument(path, text)
 	if err != nil {
 		return nil, nil, inFile(path, err)
 	}

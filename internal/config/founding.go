@@ -86,6 +86,18 @@ func misspeltKeys(unknown []string, path string) (lost []lostProtection) {
 	return lost
 }
 
+// protectionsInLaterDocument returns the protections among the keys of a document that is not the first of its file.
+// Joining two files that each begin with --- gives such a document.
+func protectionsInLaterDocument(keys map[string]value, path string) (lost []lostProtection) {
+	for _, name := range slices.Sorted(maps.Keys(protections)) {
+		if v := keys[name]; !v.isEmpty() {
+			lost = append(lost, lostProtection{name, fmt.Sprintf("line %d of the file %s is ignored, because only "+
+				"its first document counts: remove the --- before that line", v.line, path)})
+		}
+	}
+	return lost
+}
+
 // overriddenProtections returns the protections among the flags and variables that the file at path overrides.
 func overriddenProtections(values map[string]rawValue, path string) (lost []lostProtection) {
 	for _, name := range slices.Sorted(maps.Keys(protections)) {

@@ -23,6 +23,9 @@ func TestCheckFounding(t *testing.T) {
 		{"", "", "secret_file: s", "rename it to secret-file,"},
 		{"", "", "encryption-key-file: k", "rename it to encryption-key,"},
 		{"", "", "secret-file: s\nsecret_file: s\ncolour: red", ""},
+		{"", "", "---\nname: a\n---\nsecret-file: s", "line 4 of the file f is ignored"},
+		{"", "", "name: a\n---\n- b\n---\nencryption-key: k", "without --encryption-key"},
+		{"", "", "secret-file: s\n---\nsecret-file: other\n---\nrecovery-key:\n---\n---\n[", ""},
 		{"--secret-file= --name=b", "ETCD_KEY_FILE=k", "name: a", ""},
 
 		{"", "HOLDFAST_ENCRYPTION_KEY_FILE=k", "", "rename it to HOLDFAST_ENCRYPTION_KEY,"},

@@ -53,7 +53,7 @@ const (
 )
 
 // readDocument reads the first document of a file, which must be a mapping from names to values.
-func readDocument(path, text string) (keys map[string]value, warnings []Warning, err error) {
+func (c *Config) readDocument(path, text string) (keys map[string]value, warnings []Warning, err error) {
 	decoder := yaml.NewDecoder(strings.NewReader(text))
 	var document yaml.Node
 	err = decoder.Decode(&document)
@@ -74,8 +74,13 @@ func readDocument(path, text string) (keys map[string]value, warnings []Warning,
 	if len(top.keys) == 0 {
 		warnings = append(warnings, nothingSet(path))
 	}
-	if err := decoder.Decode(&document); !errors.Is(err, io.EOF) {
+	if err = decoder.Decode(&document); !errors.Is(err, io.EOF) {
 		warnings = append(warnings, Warning(fmt.Sprintf("The configuration file %s has several documents, with --- between them; only the first one counts.", path)))
+	}
+	for ; err == nil; err = decoder.Decode(&document) {
+		// A document that cannot be read has no keys. It is no error, because it does not count.
+		ignored, _ := r.value(document.Content[0], 0)
+		c.lost = append(c.lost, protectionsInLaterDocument(ignored.keys, path)...)
 	}
 	return top.keys, warnings, nil
 }
