@@ -113,10 +113,10 @@ func overriddenProtections(values map[string]rawValue, path string) (lost []lost
 // asks for; or "". The image has such flags in its command line, where its users do not see them.
 func overriddenVariable(flags map[string]rawValue, environ []string) string {
 	variables, _ := scanEnvironment(environ, nil)
-	for _, name := range []string{"data-dir", "listen-client-urls"} {
+	for _, name := range []string{"data-dir", "listen-client-urls", "advertise-client-urls"} {
 		flag, variable := flags[name].text, withoutLineEnd(variables[name].text)
 		differ := filepath.Clean(flag) != filepath.Clean(variable)
-		if name == "listen-client-urls" {
+		if name != "data-dir" {
 			differ = strings.Contains(variable, "https:") && !strings.Contains(flag, "https:")
 		}
 		if flag != "" && variable != "" && differ {

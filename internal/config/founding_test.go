@@ -52,6 +52,8 @@ func TestCheckFounding(t *testing.T) {
 		{"--name=a", "ETCD_NAME=b ETCD_DATA_DIR=/v", "", ""},
 		{plain, "ETCD_LISTEN_CLIENT_URLS=https://0.0.0.0:1", "", "overrides ETCD_LISTEN_CLIENT_URLS"},
 		{plain, "ETCD_LISTEN_CLIENT_URLS=http://0.0.0.0:2", "", ""},
+		{plain, "ETCD_ADVERTISE_CLIENT_URLS=https://a:1", "", "overrides ETCD_ADVERTISE_CLIENT_URLS"},
+		{plain, "ETCD_ADVERTISE_CLIENT_URLS=http://a:1", "", ""},
 
 		{clientTLS + "--client-cert-auth", "", "", "set --trusted-ca-file"},
 		{peerTLS + "--peer-client-cert-auth", "", "", "set --peer-trusted-ca-file"},
