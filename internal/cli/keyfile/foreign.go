@@ -10,6 +10,9 @@ import (
 	"holdfast/internal/lib/shell"
 )
 
+// loadAsWritten is the advice for a dump of etcdctl that somebody has made readable.
+const loadAsWritten = "load the file as etcdctl wrote it, with keys and values in base64"
+
 // rangeResponse is the output of "etcdctl get -w json" without its list of keys.
 type rangeResponse struct {
 	Header *struct{}
@@ -101,8 +104,8 @@ func parseForeign(text []byte, more bool) (*File, error) {
 		return nil, errors.New(`its keys may be base64 or text: an entry needs "mod_revision" as etcdctl writes it, ` +
 			`or "flags" as Consul does`)
 	case readable:
-		return nil, errors.New("its keys seem to be decoded already: load the file as etcdctl wrote it, with keys and " +
-			`values in base64. If the keys are really binary, write the file with "holdfast export"`)
+		return nil, fmt.Errorf(`its keys seem to be decoded already: %s. If the keys are really binary, write the `+
+			`file with "holdfast export"`, loadAsWritten)
 	}
 	if leased > 0 {
 		f.warn("left out %s with a lease, because such keys would never expire.", shell.Count(leased, "key"))
@@ -138,7 +141,9 @@ func (r *jsonReader) foreignEntry() (e foreignEntry, err error) {
 	case err != nil:
 	case e.ModRevision != "":
 		written := e.Key
-		e.Key, err = decodeBase64(written)
+		if e.Key, err = decodeBase64(written); err != nil {
+			return foreignEntry{Key: written}, errors.New("it is not in base64: " + loadAsWritten)
+		}
 		e.wasReadable = !IsText(e.Key) && !strings.ContainsAny(written, "+=")
 	case !e.isUnmarked():
 	case !e.Value.present:
