@@ -415,8 +415,8 @@ var secretConditions = []condition{
 	{"open-despite-secret", Error,
 		"The member at {endpoint} has a secret, but lets anybody do everything, because its data directory is from " +
 			"an earlier release. The next replacement or restore closes it to clients without a certificate.",
-		"To keep it open to anybody, the members need HOLDFAST_ALLOW_ANONYMOUS=true. Otherwise give the clients " +
-			"certificates or passwords.",
+		"To keep the cluster open to anybody, set HOLDFAST_ALLOW_ANONYMOUS=true on every member, also on those that " +
+			"are not named here. Otherwise give the clients certificates or passwords.",
 		hidesAtMember("no-authentication")},
 	{"secret-readable", Warning,
 		"Every user on the machine of {endpoint} may read the secret file, and so act as a member or as root.",
