@@ -22,7 +22,7 @@ func (w *walk) upgrade() {
 		interrupt := w.interrupt
 		w.interrupt = nil
 		install(oldPackage)
-		w.interrupt = interrupt
+		w.interrupt, w.oldRelease = interrupt, true
 	}
 	w.saveSnapshot(on)
 	install(newPackage)

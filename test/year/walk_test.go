@@ -33,7 +33,7 @@ type walk struct {
 	past       past
 	refused    []refusal
 	passwords  map[string]string // every password that a tenant has had, with its name
-	oldRelease bool              // the members run the last release
+	oldRelease bool              // some members run the last release
 }
 
 const (
