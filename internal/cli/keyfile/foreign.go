@@ -2,6 +2,7 @@ package keyfile
 
 import (
 	"cmp"
+	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -43,7 +44,11 @@ type foreignValue struct {
 // UnmarshalJSON implements json.Unmarshaler.
 func (v *foreignValue) UnmarshalJSON(text []byte) error {
 	v.present = true
-	return json.Unmarshal(text, &v.bytes)
+	err := json.Unmarshal(text, &v.bytes)
+	if _, corrupt := errors.AsType[base64.CorruptInputError](err); corrupt {
+		return fmt.Errorf("its value must be in base64, as etcdctl and Consul write it: %w", err)
+	}
+	return err
 }
 
 // isUnmarked reports whether e has no field that tells which program has written it.
