@@ -27,6 +27,8 @@ run() {
 		(cd "tests/${name%/*}" && exec "$1/${name%/*}.test" -bin-dir "$1/bin" \
 			-test.v -test.timeout "${limit}s" -test.run "^${name#*/}\$") >log 2>&1 || true
 		kill_leftovers
+		# Some tests leave a default data directory, beside which the next test's member would refuse to start empty.
+		rm -rf "tests/${name%/*}"/*.etcd
 		# Use the result in the log and not the exit code, because the test process may end before
 		# the servers that it has stopped.
 		if ! result=$(./etcdverdict differences "$name" <log); then
@@ -51,7 +53,9 @@ build() {
 	cd test/etcd
 	go build -o "$1/bin/" go.etcd.io/etcd/etcdctl/v3 go.etcd.io/etcd/etcdutl/v3
 	go mod download go.etcd.io/etcd/tests/v3 # a module has no directory before that
-	ln -s "$(go list -m -f '{{.Dir}}' go.etcd.io/etcd/tests/v3)" "$1/tests"
+	# Some tests write into their folder, so they get a copy of the module.
+	cp -R "$(go list -m -f '{{.Dir}}' go.etcd.io/etcd/tests/v3)" "$1/tests"
+	chmod -R u+w "$1/tests"
 	for kind in common e2e; do
 		go test -c -tags e2e -o "$1/$kind.test" "go.etcd.io/etcd/tests/v3/$kind"
 		(cd "$1/tests/$kind" && "$1/$kind.test" -test.list .) | sed -n "s,^Test,$kind/&,p"
