@@ -27,7 +27,7 @@ func TestOutsideOfTheCheckoutIntegration(t *testing.T) {
 	addHoldfast, makeTestModule := commands[0], commands[1]
 
 	o := newOutside(t)
-	o.write("library/go.mod", "module example.com/library\ngo 1.26.0\n")
+	o.write("library/go.mod", "module example.com/library\ngo 1.27.0\n")
 	o.write("library/library.go", "package library\n")
 	o.write("library/internal/part/part.go", "package part\n")
 	o.run("library", makeTestModule)
@@ -42,7 +42,7 @@ func TestOutsideOfTheCheckoutIntegration(t *testing.T) {
 		t.Errorf("the manual names clientv3 3.7, but the module gets %s", version)
 	}
 
-	o.write("user/go.mod", "module example.com/user\ngo 1.26.0\n")
+	o.write("user/go.mod", "module example.com/user\ngo 1.27.0\n")
 	o.write("user/user.go", `package user; import _ "example.com/library"`)
 	o.run("user", "go mod edit -require example.com/library@v0.0.0 -replace example.com/library=../library")
 	if modules := o.run("user", "go mod tidy; go list -m all"); strings.Count(modules, "\n") != 2 {

@@ -9,7 +9,7 @@
 # A release has the same image without its first stage: docker build -t holdfast dist/image
 #
 # With --target etcd, both give the image that stands in for etcd's: docs/operations/kubernetes.md.
-FROM golang:1.26 AS build
+FROM golang:1.27 AS build
 WORKDIR /src
 COPY go.mod go.sum ./
 RUN go mod download

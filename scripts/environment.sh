@@ -19,5 +19,6 @@ cache=${XDG_CACHE_HOME:-${HOME:-/tmp}/.cache}/holdfast
 debian_etcd=$cache/etcd-of-debian-$(sed -n 's/^VERSION_CODENAME=//p' /etc/os-release 2>/dev/null || true)
 case :$PATH: in
 *:"$debian_etcd/usr/bin":*) ;;
-*) PATH=$debian_etcd/usr/bin:$PATH ;;
+# Node.js comes last, because scripts/needs.sh installs it only on a machine that has none.
+*) PATH=$debian_etcd/usr/bin:$PATH:$cache/nodejs-26/bin ;;
 esac

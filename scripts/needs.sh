@@ -9,7 +9,7 @@ cd "$(dirname "$0")/.."
 
 kubernetes_version=1.34.3
 helm_version=${HELM_VERSION:-4.2.0}
-linter_version=2.12.2
+linter_version=2.16.0
 
 # lacks reports something that this machine does not have.
 lacks() {
@@ -85,7 +85,6 @@ provide() {
 		mkdir -p bin
 		ln -sfn "$folder" bin/linter
 		;;
-	newer-go) [ "$(go env GOTOOLCHAIN)" != local ] || lacks "This needs a newer Go. GOTOOLCHAIN=auto lets go fetch it." ;;
 	gcc) scripts/packages.sh gcc libc6-dev ;;
 	tools) scripts/packages.sh curl git openssl ;;
 	etcd) [ -d "$debian_etcd" ] || unpack_etcd || lacks "Debian's etcd is not available. The tests that need it are skipped." ;;
@@ -99,7 +98,7 @@ provide() {
 	versitygw) scripts/program.sh test/s3 github.com/versity/versitygw/cmd/versitygw >/dev/null ;;
 	clients)
 		scripts/packages.sh nginx-light python3-etcd3 python3-etcd3gw python3-etcd patroni
-		command -v npm >/dev/null || scripts/packages.sh nodejs npm
+		command -v npm >/dev/null || conda node nodejs=26 || lacks "micromamba is missing or cannot install Node.js."
 		[ -d test/e2e/testdata/node/node_modules/old-grpc-js ] ||
 			npm install --prefix test/e2e/testdata/node --no-package-lock --ignore-scripts --no-audit --no-fund --silent ||
 			lacks "npm cannot install the packages etcd3 and grpc-js. The tests that need them are skipped."

@@ -21,7 +21,7 @@ jobs:
     # The tests use Debian's packages, Node and h2spec, which .ci/run installs as root. Some create
     # namespaces and mount small disks.
     container:
-      image: golang:1.26-bookworm
+      image: golang:1.27-bookworm
       options: --privileged --init
     steps:
       - uses: actions/checkout@v5
@@ -47,11 +47,11 @@ jobs:
         with:
           micromamba-binary-path: ${{ runner.temp }}/bin/micromamba
       - run: sudo modprobe --all br_netfilter overlay
-      # Kubernetes 1.38 needs a newer Go. /tmp is a volume, because overlays cannot keep their changes on the container's own overlay. With
+      # /tmp is a volume, because overlays cannot keep their changes on the container's own overlay. With
       # cgroup v2, the container's group must be empty before it can pass controllers on to the sandboxes.
       - run: |
-          docker run --rm --interactive --privileged --init --env GOTOOLCHAIN=auto --volume /tmp --volume "$PWD:/src" --workdir /src \
-            --env XDG_CACHE_HOME=/tmp/cache --volume "$RUNNER_TEMP/bin/micromamba:/usr/local/bin/micromamba:ro" golang:1.26-bookworm bash -e <<'END'
+          docker run --rm --interactive --privileged --init --volume /tmp --volume "$PWD:/src" --workdir /src \
+            --env XDG_CACHE_HOME=/tmp/cache --volume "$RUNNER_TEMP/bin/micromamba:/usr/local/bin/micromamba:ro" golang:1.27-bookworm bash -e <<'END'
           mkdir /sys/fs/cgroup/init
           for pid in 1 $$; do echo $pid >/sys/fs/cgroup/init/cgroup.procs; done
           for name in $(cat /sys/fs/cgroup/cgroup.controllers); do echo +$name >/sys/fs/cgroup/cgroup.subtree_control; done

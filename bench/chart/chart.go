@@ -100,7 +100,7 @@ func (l Timeline) curve(system int) string {
 		points = append(points, fmt.Sprintf("%.0f,%.0f", X((float64(step)+0.5)/TimelineSteps), chartY(d)))
 	}
 	colour := []string{"#0b62c4", "#d9730d"}[system]
-	name := cmp.Or(map[string]string{"holdfast": "Holdfast", "etcd": "etcd 3.7.3"}[l.System], l.System)
+	name := cmp.Or(map[string]string{"holdfast": "Holdfast", "etcd": "etcd 3.7.5"}[l.System], l.System)
 	return fmt.Sprintf(`<polyline points="%[1]s" fill="none" stroke="%[2]s" stroke-width="1.5"/>
 <text x="%[3]d" y="%[4]d" fill="%[2]s" font-weight="bold">%[5]s</text>
 `, strings.Join(points, " "), colour, Right-145+75*system, Top-12, name)

@@ -13,7 +13,7 @@ import (
 var enduranceLines = map[string]struct{ label, colour string }{
 	"holdfast": {"Holdfast", "#0b62c4"},
 	"previous": {"previous release", "#8a8a8a"},
-	"etcd":     {"etcd 3.7.3", "#d9730d"},
+	"etcd":     {"etcd 3.7.5", "#d9730d"},
 }
 
 // A curve is one figure of a run over time.

@@ -3,7 +3,7 @@
 //
 // These rules make the comparison fair:
 //
-//	B1  The peer is go.etcd.io/etcd/server/v3 v3.7.3 in a separate process, with its defaults
+//	B1  The peer is go.etcd.io/etcd/server/v3 v3.7.5 in a separate process, with its defaults
 //	    except the quota. Holdfast has its default settings, which are the same for all rows. Both
 //	    sync every write. -with and -peer compare Holdfast with itself. The report shows them.
 //	B2  CPU time is the time that the operating system measures for the server, from the first

@@ -12,11 +12,11 @@ import (
 func program(t *testing.T, name, text string) string {
 	files := fstest.MapFS{}
 	for name, text := range map[string]string{
-		"go.mod":              "module own\ngo 1.26\nrequire lib v1.2.3\nreplace lib => ./lib\n",
+		"go.mod":              "module own\ngo 1.27\nrequire lib v1.2.3\nreplace lib => ./lib\n",
 		"LICENSE":             "own licence",
 		"main.go":             "package main\nfunc main() {}\n",
 		"main_windows.go":     "package main\nimport _ \"lib/taken/used\"\n",
-		"lib/go.mod":          "module lib\ngo 1.26\n",
+		"lib/go.mod":          "module lib\ngo 1.27\n",
 		"lib/NOTICE.txt":      "the notice",
 		"lib/taken/COPYING":   "licence of taken code",
 		"lib/taken/used/a.go": "package used\n",

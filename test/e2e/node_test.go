@@ -22,7 +22,7 @@ func TestNodeWindowsIntegration(t *testing.T) {
 // runNode runs a script, which needs an npm package, against a member with flags.
 func runNode(t *testing.T, script, needs string, flags ...string) {
 	if _, err := exec.LookPath("node"); err != nil {
-		t.Skip("it needs Node: apt install nodejs npm")
+		t.Skip("it needs Node.js 26: scripts/needs.sh clients")
 	}
 	if _, err := os.Stat("testdata/node/node_modules/" + needs); err != nil {
 		t.Skipf("it needs the npm package %s: npm install --prefix test/e2e/testdata/node --no-package-lock", needs)

@@ -1,12 +1,12 @@
 // This module stands in for etcd's server in Kubernetes' storage tests. See scripts/kube-storage.sh.
 module go.etcd.io/etcd/server/v3
 
-go 1.26.0
+go 1.27.0
 
-require go.etcd.io/etcd/client/pkg/v3 v3.7.0
+require go.etcd.io/etcd/client/pkg/v3 v3.7.5
 
 require (
 	go.uber.org/multierr v1.11.0 // indirect
 	go.uber.org/zap v1.27.1 // indirect
-	golang.org/x/sys v0.45.0 // indirect
+	golang.org/x/sys v0.50.0 // indirect
 )

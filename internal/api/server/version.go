@@ -8,7 +8,7 @@ var Version = "0.9.0"
 // some clients fail on anything else. Clients use them to decide which features the server has.
 const (
 	// EtcdVersion is the version of etcd whose API is served: Status.version and "etcdserver" of /version.
-	EtcdVersion = "3.7.3"
+	EtcdVersion = "3.7.5"
 	// ClusterVersion is the version that all members agree on: "etcdcluster" of /version.
 	ClusterVersion = "3.7.0"
 	// StorageVersion is Status.storageVersion and "storage" of /version.
