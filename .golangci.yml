@@ -38,8 +38,6 @@ linters:
           msg: "it may show a part of a large command: use store.DB.Snapshot"
         - pattern: ^(runtime\.SetDefaultGOMAXPROCS|debug\.Set(GCPercent|MemoryLimit)|unix\.Prctl)$
           msg: "it tunes the whole process, which an embedded member does not own: move it to cmd"
-        - pattern: ^synctest\.Test$
-          msg: "it can crash the race detector: use virtualtime.Test"
         - pattern: ^rand\.(Uint32|Uint64|Int64|Int64N|IntN|N|Perm|Shuffle|Float64)$
           msg: "a test must make the same choices in each run: use testkit/seed"
 
@@ -72,8 +70,6 @@ linters:
         path: _test\.go$|^internal/(storage/store/(engine|snapshot)|state/mvcc/view)\.go$
       - text: tunes the whole process
         path: _test\.go$|^(bench|cmd|test|internal/cli|internal/testkit)/
-      - text: crash the race detector
-        path: ^(bench|holdfasttest|internal/testkit/virtualtime)/
       - text: same choices in each run
         path-except: _test\.go$
       - text: same choices in each run

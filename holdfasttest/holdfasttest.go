@@ -20,7 +20,7 @@
 //
 // Members that are started inside [testing/synctest.Test] use its clock, so a test need not wait for leases and
 // timeouts. Their network is then in memory, and only the clients of this package and those made from
-// [Client.Config] reach it. With the race detector, GOMAXPROCS is 1 until such a test ends.
+// [Client.Config] reach it.
 //
 // docs/go-tests.md has the limits of virtual time, and says what importing this package does to a module.
 package holdfasttest

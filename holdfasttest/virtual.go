@@ -24,8 +24,7 @@ var portsOpened atomic.Uint32
 // enterVirtualTime prepares a test in a bubble of testing/synctest for a cluster. It returns sockets in memory, because
 // virtual time stands still while a goroutine reads a real one.
 func enterVirtualTime(t TB) sockets {
-	// These cleanups are the cluster's first, so they run after its clients and members have been closed.
-	t.Cleanup(virtualtime.ProtectRaceDetector())
+	// This cleanup is the cluster's first, so it runs after its clients and members have been closed.
 	// The clock stops after the last cleanup. A goroutine that still waited for a timer would count as a deadlock.
 	t.Cleanup(func() { time.Sleep(timeout) })
 

@@ -51,8 +51,8 @@ func TestParsePeers(t *testing.T) {
 
 func TestPeersBesideOtherSettings(t *testing.T) {
 	for flags, want := range map[string]string{
-		"--peers=a":                                                                "by their certificates",
-		"--peers=a --peer-auto-tls":                                                "by their certificates",
+		"--peers=a":                 "by their certificates",
+		"--peers=a --peer-auto-tls": "by their certificates",
 		"--peers=a --secret-file=s --peers-file=f":                                 "only one of them",
 		"--peers=a --secret-file=s --discovery-srv=d":                              "leave out",
 		"--peers=a --secret-file=s --max-learners=0":                               "begins as a learner",

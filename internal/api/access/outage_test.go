@@ -16,7 +16,6 @@ import (
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/auth"
-	"holdfast/internal/testkit/virtualtime"
 )
 
 // cutOffNode is a node whose view of the quorum a test decides.
@@ -77,7 +76,7 @@ func TestCheckWithoutQuorum(t *testing.T) {
 		x.node.users = users
 		x.node.leader.Store(x.leader)
 		s := New(x.node, Options{BcryptCost: 4, Logger: zap.NewNop(), Audit: auditOff{}})
-		virtualtime.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			if err := s.CheckWithoutQuorum(t.Context(), "root", "root"); !errors.Is(err, x.want) {
 				t.Errorf("%s: %v, want %v", name, err, x.want)
 			}
@@ -90,7 +89,7 @@ func TestCheckWithoutQuorum(t *testing.T) {
 func TestCheckWithoutQuorumWaitsItsTurn(t *testing.T) {
 	n := &cutOffNode{users: rootOnly(t)}
 	s := New(n, Options{BcryptCost: 4, Logger: zap.NewNop(), Audit: auditOff{}})
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s.passwords.queue.free = 0 // logins have all processors
 		flood, end := context.WithCancel(t.Context())
 		right, wrong := make(chan error, 1), make(chan error, maxPasswordsWaiting)

@@ -6,12 +6,12 @@ import (
 	"net/netip"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/state/auth"
 	"holdfast/internal/testkit/cputime"
-	"holdfast/internal/testkit/virtualtime"
 )
 
 func accountAt(address, user int) account {
@@ -31,7 +31,7 @@ func TestLoginsAreFair(t *testing.T) {
 		"many users at two addresses":  func(i int) account { return accountAt(i%2, 1+i) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				q := passwordQueue{free: 1, queued: map[netip.Addr]int{}}
 				login := func(ctx context.Context, a account) error {
 					if err := q.enter(ctx, a); err != nil {
@@ -72,7 +72,7 @@ func TestLoginsAreFair(t *testing.T) {
 // Clients at many addresses that give up before their turn do not stay ahead of an address whose
 // logins succeed.
 func TestLoginsBesideTimeouts(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		q, root := passwordQueue{free: 1, queued: map[netip.Addr]int{}}, accountAt(0, 0)
 		login := func(a account) error {
 			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)

@@ -4,17 +4,17 @@ import (
 	"io"
 	"net"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"golang.org/x/net/http2"
 
 	"holdfast/internal/api/requestmem"
-	"holdfast/internal/testkit/virtualtime"
 )
 
 // TestArrivalTimeout: half a message counts until its time is over, and no longer.
 func TestArrivalTimeout(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := New(Options{Codec: plainCodec{}})
 		s.HandleDirect("/test.Service/Direct", func(c *Call) bool { c.Answer(nil); return true })
 		ours, theirs := net.Pipe()

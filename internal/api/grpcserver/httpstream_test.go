@@ -21,8 +21,6 @@ import (
 	"time"
 
 	"golang.org/x/net/http2"
-
-	"holdfast/internal/testkit/virtualtime"
 )
 
 // overHTTP2 returns a client that speaks only HTTP/2, over one connection.
@@ -386,7 +384,7 @@ func TestPageHoldsLittle(t *testing.T) {
 // without a request. A connection that carries only calls stays.
 func TestRestingConnection(t *testing.T) {
 	for _, page := range []bool{true, false} {
-		virtualtime.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			ask := make(chan struct{})
 			s := New(Options{Codec: plainCodec{}, KeepAlive: KeepAlive{Interval: 1 << 62}, HTTPHandler: http.HandlerFunc(func(http.ResponseWriter, *http.Request) { <-ask })})
 			s.HandleDirect("/test.Service/Direct", func(c *Call) bool { c.Answer(c.Request()); return true })

@@ -3,11 +3,10 @@ package grpcserver
 import (
 	"net"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"golang.org/x/net/http2"
-
-	"holdfast/internal/testkit/virtualtime"
 )
 
 // Whichever of interval and timeout is longer, a client that answers each ping in time is pinged once an interval, and
@@ -16,7 +15,7 @@ func TestKeepAlive(t *testing.T) {
 	const timeout, answers = 20 * time.Second, 5
 	for _, interval := range []time.Duration{time.Second, timeout / 2, timeout, 3 * timeout} {
 		for _, delay := range []time.Duration{0, timeout - time.Millisecond} {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				s := New(Options{Codec: plainCodec{}, KeepAlive: KeepAlive{Interval: interval, Timeout: timeout}})
 				defer s.Stop()
 				near, far := net.Pipe()

@@ -9,15 +9,13 @@ import (
 	"time"
 
 	"golang.org/x/net/http2"
-
-	"holdfast/internal/testkit/virtualtime"
 )
 
 // On a connection in use, the answer to a probe is sent with the next data, or soon if there is
 // none. A client gets its answer at once if it seldom probes, or has received nothing since its
 // last ping.
 func TestProbes(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := New(Options{Codec: plainCodec{}, KeepAlive: KeepAlive{MinTime: 1, PermitWithoutStream: true}})
 		waiting := make(chan *Call, 1)
 		s.HandleDirect("/test.Service/Ask", func(c *Call) bool { waiting <- c; return true })

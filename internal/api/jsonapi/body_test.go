@@ -11,17 +11,17 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
 
 	"holdfast/internal/api/requestmem"
-	"holdfast/internal/testkit/virtualtime"
 )
 
 // TestArrivalTimeout: a stream may be idle between messages, but not within a large one.
 func TestArrivalTimeout(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r, w := io.Pipe()
 		claim := requestmem.NewBudget(1<<20).Claim(netip.Addr{}, 0)
 		claim.OnTimeout = func() { w.CloseWithError(os.ErrDeadlineExceeded) }
@@ -43,7 +43,7 @@ func TestArrivalTimeout(t *testing.T) {
 
 // TestBodyWithoutEnd: a complete message does not keep its memory if the end of its body never comes.
 func TestBodyWithoutEnd(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r, w := io.Pipe()
 		budget := requestmem.NewBudget(1 << 20)
 		g, err := New(Config{

@@ -10,7 +10,6 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"holdfast/internal/lib/throttle"
-	"holdfast/internal/testkit/virtualtime"
 )
 
 // A list keeps its share of the window until it is sent. While writers wait, it also has a slot, which it keeps for as
@@ -31,7 +30,7 @@ func TestTurnsOfLists(t *testing.T) {
 		{"writes, slow client", true, 1 << 20, time.Minute, maxWindowHold, maxSlotHold},
 		{"writes, small answer", true, largeBytes, time.Minute, 0, 0},
 	} {
-		virtualtime.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			gate, began := newListGate(throttle.New()), time.Now()
 			if c.writing {
 				gate.writers.Begin()
@@ -56,7 +55,7 @@ func TestTurnsOfLists(t *testing.T) {
 // Lists that have queued before the first write give way to writers too.
 func TestQueuedListsNoticeWriters(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(2))
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		gate := newListGate(throttle.New())
 		leave, _ := gate.enter(t.Context(), listWindow)
 		var passed atomic.Int32

@@ -26,7 +26,6 @@ import (
 	"holdfast/internal/state/auth"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/machine"
-	"holdfast/internal/testkit/virtualtime"
 )
 
 // Every RPC in the descriptors of etcd's API module is registered, with the right kind of stream,
@@ -390,7 +389,7 @@ func TestClientVersionsAreBounded(t *testing.T) {
 // A call whose handler has panicked hangs until its connection ends.
 func TestPanicIsNeverAnswered(t *testing.T) {
 	s := New(newFakeNode(t), Options{Fail: func(error) {}})
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(context.Background())
 		ended := false
 		go func() {

@@ -8,13 +8,12 @@ import (
 
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/mvcc"
-	"holdfast/internal/testkit/virtualtime"
 )
 
 // Callers with the same request share its result while it is read or sent. A caller that must see a
 // later revision, or has another request, does not.
 func TestSharedReads(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var s sharedReads
 		store, other := new(mvcc.Store), new(mvcc.Store)
 		reads := 0
@@ -65,7 +64,7 @@ func TestSharedReads(t *testing.T) {
 
 // A caller that gives up, or whose read fails, does not affect the others.
 func TestSharedReadsFail(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var s sharedReads
 		store := new(mvcc.Store)
 		ctx, cancel := context.WithCancel(t.Context())

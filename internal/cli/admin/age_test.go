@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -12,7 +13,6 @@ import (
 	"holdfast/internal/feature/recovery/objstore"
 	"holdfast/internal/storage/wal/waltest"
 	"holdfast/internal/testkit/servertest"
-	"holdfast/internal/testkit/virtualtime"
 )
 
 // restore --at and get --at need fewer than 100 requests in an archive of ARCHIVE_DAYS days. The times are the last
@@ -82,7 +82,7 @@ func writeBusyDays(t *testing.T, place objstore.Store, days int) (bases []time.T
 
 // The archiver names files of all levels with their times.
 func TestArchiverNamesTimes(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := newLedger(t, 1)
 		s.bootstrap("")
 		for range 20 {

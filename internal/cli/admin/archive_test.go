@@ -12,6 +12,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -33,7 +34,6 @@ import (
 	"holdfast/internal/state/command"
 	"holdfast/internal/storage/wal/waltest"
 	"holdfast/internal/testkit/servertest"
-	"holdfast/internal/testkit/virtualtime"
 )
 
 // failing is a bucket that is away, or fails one request.
@@ -376,7 +376,7 @@ func testArchiveDamage(t *testing.T, ring *crypt.Keyring, oneIn int) {
 	}
 	for _, seed := range archiveSeeds(t, max(seeds, 1)) {
 		var s *ledger
-		virtualtime.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			s = newLedger(t, seed)
 			s.ring = ring
 			s.report()
@@ -499,7 +499,7 @@ func (s *ledger) checkRequests(oneIn int) {
 // Two clusters in one place: nothing is chosen for the user, and a cluster that asks gets its own keys.
 func TestTwoClusters(t *testing.T) {
 	var one, other *ledger
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		one, other = newLedger(t, 1), newLedger(t, 2)
 		other.place = one.place
 		one.bootstrap("")
@@ -538,7 +538,7 @@ func TestTwoClusters(t *testing.T) {
 // What cannot be what the user meant is refused, and a file of a newer format is not called damaged.
 func TestArchiveRefusals(t *testing.T) {
 	var s *ledger
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s = newLedger(t, 1)
 		s.bootstrap("")
 		s.step(30 * time.Second)
@@ -573,7 +573,7 @@ func TestHistoryAcrossLines(t *testing.T) {
 	var s *ledger
 	var want []string
 	var began time.Time
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s = newLedger(t, 1)
 		s.bootstrap("")
 		began = time.Now()
@@ -599,7 +599,7 @@ func TestHistoryAcrossLines(t *testing.T) {
 // With a key, the commands refuse a plain timeline unless it is allowed: anybody who can write to the bucket could have made it.
 func TestPlainLineWithKey(t *testing.T) {
 	var s *ledger
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s = newLedger(t, 1)
 		s.bootstrap("")
 		s.step(8 * time.Second)

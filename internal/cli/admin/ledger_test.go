@@ -13,6 +13,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -32,7 +33,6 @@ import (
 	"holdfast/internal/storage/wal"
 	"holdfast/internal/storage/wal/waltest"
 	"holdfast/internal/testkit/servertest"
-	"holdfast/internal/testkit/virtualtime"
 )
 
 // Clusters of three members go through outages with leader changes, a slow link, restores, drills, the switch to encryption and
@@ -50,7 +50,7 @@ func TestArchiveLedger(t *testing.T) {
 			for _, name := range []string{"default", "b", "c"} {
 				s.peers = append(s.peers, name+"=http://"+servertest.FreeAddress(t))
 			}
-			virtualtime.Test(t, s.run)
+			synctest.Test(t, s.run)
 			s.t = t
 			s.checkTimes()
 			refusals := s.checkMembersHistory()

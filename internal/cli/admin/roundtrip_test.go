@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -20,7 +21,6 @@ import (
 	"holdfast/internal/lib/timetext"
 	"holdfast/internal/storage/wal/waltest"
 	"holdfast/internal/testkit/servertest"
-	"holdfast/internal/testkit/virtualtime"
 )
 
 // wrongClock is a clock whose time of day can be set.
@@ -64,7 +64,7 @@ func TestPrintedTimesRoundTrip(t *testing.T) {
 	for _, seed := range archiveSeeds(t, servertest.FromEnv(t, "CLOCK_SEEDS", 2)) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			r := &roundTrip{backups: t.TempDir(), keysAt: map[string]string{}, pasted: map[string]bool{}}
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				r.ledger = newLedger(t, seed)
 				r.writeWithJumps(offsets[int(seed)%len(offsets)])
 			})
@@ -206,7 +206,7 @@ func (r *roundTrip) judge(source string, m moment, revision string, err error) {
 // selects one, and the folder for printed commands names it.
 func TestRevisionOfTwoTimelines(t *testing.T) {
 	var s *ledger
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s = newLedger(t, 1)
 		parent := ""
 		for range 2 {

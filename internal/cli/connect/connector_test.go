@@ -6,10 +6,10 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"holdfast/internal/feature/diagnose/doctor"
-	"holdfast/internal/testkit/virtualtime"
 )
 
 // TestLoginHint: a login is said to need a quorum unless the doctor has found another cause, whatever its words are.
@@ -40,7 +40,7 @@ func TestReconnectsEverySecond(t *testing.T) {
 			_ = conn.Close()
 		}
 	}()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		client, err := (&Connector{transfer: &transferProgress{}, Log: &LastError{}}).Open(l.Addr().String())
 		if err != nil {
 			t.Fatal(err)

@@ -2,17 +2,16 @@ package grpcproxy
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
-
-	"holdfast/internal/testkit/virtualtime"
 )
 
 // A revision above queueBytes reaches a client that reads, and ends the stream of one that does not.
 func TestHugeRevision(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		fragment := &pb.WatchResponse{Events: []*mvccpb.Event{{Kv: &mvccpb.KeyValue{Value: make([]byte, fragmentBytes)}}}}
 		const fragments = 2 * queueBytes / fragmentBytes
 		for _, read := range []int{fragments, 1} {

@@ -4,12 +4,12 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"golang.org/x/sys/unix"
 
 	"holdfast/internal/testkit/terminaltest"
-	"holdfast/internal/testkit/virtualtime"
 )
 
 // TestProgress: the line appears after a while, fits the terminal, and is removed at the end.
@@ -19,7 +19,7 @@ func TestProgress(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Setenv("TERM", "xterm")
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		p := NewProgress(terminal)
 		p.Set("quick")
 		time.Sleep(progressDelay / 2)

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
@@ -15,7 +16,6 @@ import (
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/cluster/node/nodetest"
 	"holdfast/internal/lib/ident"
-	"holdfast/internal/testkit/virtualtime"
 )
 
 // Short names for the parts of package nodetest that most tests use.
@@ -30,7 +30,7 @@ var (
 	until  = nodetest.WaitFor
 	leader = nodetest.Leader
 	others = nodetest.Others
-	bubble = virtualtime.Test
+	bubble = synctest.Test
 	write  = nodetest.Write
 	put    = nodetest.Put
 	remove = nodetest.Remove

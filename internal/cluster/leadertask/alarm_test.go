@@ -11,7 +11,6 @@ import (
 
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/machine"
-	"holdfast/internal/testkit/virtualtime"
 )
 
 // alarming is a member that can have an alarm to raise.
@@ -56,7 +55,7 @@ func (a *alarming) Propose(context.Context, command.Command) (machine.Reply, err
 // An alarm is proposed as soon as the member notices its cause. It is proposed once, and again if
 // that has failed.
 func TestAlarms(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		a := &alarming{noticed: make(chan struct{}, 1)}
 		ended := make(chan struct{})

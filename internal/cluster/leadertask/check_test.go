@@ -12,7 +12,6 @@ import (
 	"holdfast/internal/cluster/integrity"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/storage/store"
-	"holdfast/internal/testkit/virtualtime"
 )
 
 // comparer is a member whose comparisons are set by the test.
@@ -82,7 +81,7 @@ func (c *comparer) after(d time.Duration) []ident.Revision {
 // running runs a Checks during a test.
 func running(t *testing.T, c *comparer, always, compactions time.Duration, test func()) {
 	t.Helper()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan struct{})
 		go func() {

@@ -20,7 +20,6 @@ import (
 	"holdfast/internal/state/machine"
 	"holdfast/internal/state/mvcc"
 	"holdfast/internal/storage/store"
-	"holdfast/internal/testkit/virtualtime"
 )
 
 // history is a member whose revision grows by one each second.
@@ -171,7 +170,7 @@ func TestCompactByTime(t *testing.T) {
 		{10 * time.Hour, time.Hour, 6 * time.Minute},
 		{2 * time.Second, 2 * time.Second, 200 * time.Millisecond},
 	} {
-		virtualtime.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			h := runFor(t, c.period, 0, c.period+5*c.interval+time.Second/10, nil)
 			if len(h.at) != 6 {
 				t.Fatalf("%v: compactions at %v", c.period, h.at)
@@ -191,7 +190,7 @@ func TestCompactByTime(t *testing.T) {
 
 // With a number, a compaction every five minutes keeps that many revisions.
 func TestCompactByNumber(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		h := runFor(t, 0, 1000, 31*time.Minute, nil)
 		if want := []time.Duration{20 * time.Minute, 25 * time.Minute, 30 * time.Minute}; !slices.Equal(h.at, want) {
 			t.Errorf("compactions at %v", h.at)
@@ -204,7 +203,7 @@ func TestCompactByNumber(t *testing.T) {
 
 // With both rules, a revision stays as long as one of them keeps it.
 func TestCompactByBoth(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		h := runFor(t, 5*time.Minute, 1000, 21*time.Minute, nil)
 		if len(h.to) != 1 {
 			t.Errorf("more revisions are to be kept than five minutes hold: compactions to %v at %v", h.to, h.at)
@@ -230,7 +229,7 @@ func TestCompactByBoth(t *testing.T) {
 // which revisions are old when it becomes the leader. A failed compaction is tried again soon. If a
 // client has compacted already, there is nothing to do.
 func TestCompactorLeads(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		if h := runFor(t, 0, 0, time.Hour, nil); h.tried != 0 {
 			t.Errorf("%d compactions without a rule", h.tried)
 		}
@@ -267,7 +266,7 @@ func TestCompactorLeads(t *testing.T) {
 
 // A cluster that follows another store is not compacted by its own rules.
 func TestNoCompactionWhileFollowing(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		h := runFor(t, 10*time.Minute, 0, 30*time.Minute-time.Second, func(h *history) {
 			h.let(func() { h.follows.State = machine.Follows })
 			time.Sleep(21*time.Minute + time.Second)
@@ -282,7 +281,7 @@ func TestNoCompactionWhileFollowing(t *testing.T) {
 // Members that always restart within the retention compact all the same, and never too much.
 func TestRetentionOutlastsRestarts(t *testing.T) {
 	for _, life := range []time.Duration{2 * time.Minute, 50 * time.Minute} {
-		virtualtime.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			h := newHistory(t).withStore()
 			for time.Since(h.began) < 5*time.Hour {
 				_, stop := h.start(Retention{Period: time.Hour})
@@ -307,7 +306,7 @@ func TestRetentionWaitsForFailback(t *testing.T) {
 		"follow end": func(h *history) { h.failback = 0 },
 		"shortage":   func(h *history) { h.members.LeastGain = 1 },
 	} {
-		virtualtime.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			h := runFor(t, time.Hour, 0, 5*time.Hour, func(h *history) {
 				h.let(func() { h.failback = 100 })
 				time.Sleep(4*time.Hour + time.Second)

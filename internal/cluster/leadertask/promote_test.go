@@ -12,7 +12,6 @@ import (
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/machine"
 	"holdfast/internal/state/member"
-	"holdfast/internal/testkit/virtualtime"
 )
 
 // learners is a cluster with a leader and learners. Those in ready can be promoted.
@@ -65,7 +64,7 @@ func (l *learners) let(do func()) {
 // A leader promotes each learner once, when it has started and is in sync. A member that does not
 // lead promotes none.
 func TestPromoter(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		l := &learners{members: []member.Member{{ID: 1, Name: "a"}, {ID: 2, Name: "b", Learner: true}, {ID: 3, Learner: true}, {ID: 4, Name: "d", Learner: true}},
 			ready: []ident.MemberID{2, 3}}
 		ctx, cancel := context.WithCancel(t.Context())

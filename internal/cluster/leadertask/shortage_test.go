@@ -3,12 +3,12 @@ package leadertask
 import (
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"holdfast/internal/cluster/health"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/machine"
-	"holdfast/internal/testkit/virtualtime"
 )
 
 var (
@@ -38,7 +38,7 @@ func TestShortage(t *testing.T) {
 		{"the audit file lacks all", 4 * time.Hour, func(h *history) { h.members.Audited = 1 }, 0},
 		{"a client compacts", 4 * time.Hour, func(h *history) { h.compacted = 4*3600 - 600 }, 0},
 	} {
-		virtualtime.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			h := newHistory(t)
 			h.members = roomy
 			_, stop := h.start(Retention{Unset: true})
@@ -62,7 +62,7 @@ func TestShortage(t *testing.T) {
 
 // A shortage has one compaction, also if it flaps, if a voter falls silent, and if the member restarts.
 func TestOneCompactionForEachShortage(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		h := newHistory(t).withStore()
 		c, stop := h.start(Retention{Unset: true})
 		var counts []int
@@ -93,7 +93,7 @@ func TestOneCompactionForEachShortage(t *testing.T) {
 
 // History from before the first start of this release has no known age, and counts as young for an hour.
 func TestUnknownAgeIsYoung(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		h := newHistory(t)
 		h.members = short
 		time.Sleep(10 * time.Hour)

@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -18,7 +19,6 @@ import (
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
 	"holdfast/internal/testkit/fakedisk"
-	"holdfast/internal/testkit/virtualtime"
 )
 
 var days = flag.Int("days", 2, "how many days the leak of TestDefaultClusterRunsForEver lasts")
@@ -42,7 +42,7 @@ func TestDefaultClusterRunsForEver(t *testing.T) {
 		hours          int
 		clientCompacts bool
 	}{"leak": {*days * 24, false}, "kubernetes": {6, true}} {
-		virtualtime.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			var disk *fakedisk.Disk
 			_, all := nodetest.StartClusterOn(t, 1, func(c *node.Config) {
 				c.Clock, c.MinFreeBytes, c.FlushLogBytes = rareTicks{clock.System()}, reserve, reserve/4

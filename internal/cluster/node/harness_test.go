@@ -1,8 +1,9 @@
 package node_test
 
 import (
+	"testing/synctest"
+
 	"holdfast/internal/cluster/node/nodetest"
-	"holdfast/internal/testkit/virtualtime"
 )
 
 // Short names for the parts of package nodetest that most tests use.
@@ -21,7 +22,7 @@ var (
 	until   = nodetest.WaitFor
 	leader  = nodetest.Leader
 	others  = nodetest.Others
-	bubble  = virtualtime.Test
+	bubble  = synctest.Test
 	write   = nodetest.Write
 	once    = nodetest.CheckWrittenOnce
 	level   = nodetest.WaitConverged

@@ -28,7 +28,6 @@ import (
 	"holdfast/internal/state/mvcc"
 	"holdfast/internal/storage/store"
 	"holdfast/internal/storage/wal"
-	"holdfast/internal/testkit/virtualtime"
 )
 
 // rig is a node with its disk in memory.
@@ -249,7 +248,7 @@ func stalled() (fs vfs.FS, stall, release func()) {
 // TestStalledDisk makes a sync hang. Callers can leave, the queue fills and refuses, and the others
 // get a timeout in time. When the disk works again, nothing is proposed twice (node.N1).
 func TestStalledDisk(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		fs, stall, release := stalled()
 		r := start(t, fs, func(c *Config) { c.Settings.MaxPendingRequests = 3 })
 		stall()

@@ -11,12 +11,11 @@ import (
 
 	"holdfast/internal/cluster/nodeerror"
 	"holdfast/internal/lib/ident"
-	"holdfast/internal/testkit/virtualtime"
 )
 
 // A cut of the log for one store is not made after another store has replaced it. A store that was
 // fetched anew may be older and need the entries.
-func TestCutIsForOneStore(t *testing.T) { virtualtime.Test(t, testCutIsForOneStore) }
+func TestCutIsForOneStore(t *testing.T) { synctest.Test(t, testCutIsForOneStore) }
 
 func testCutIsForOneStore(t *testing.T) {
 	r := start(t, vfs.NewMem(), nil)

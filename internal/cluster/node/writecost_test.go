@@ -5,6 +5,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -13,13 +14,12 @@ import (
 
 	"holdfast/internal/cluster/node/nodetest"
 	"holdfast/internal/cluster/transport"
-	"holdfast/internal/testkit/virtualtime"
 )
 
 // A write that shares its entry with no other costs three members at most seven messages and three syncs, as
 // docs/performance.md says. Messages that are sent by time, and not for a write, do not count.
 func TestCostOfOneWrite(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var messages, syncs atomic.Int64
 		var writing atomic.Bool
 		countSyncs := errorfs.InjectorFunc(func(op errorfs.Op) error {

@@ -6,13 +6,13 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.uber.org/zap"
 
 	"holdfast/internal/config"
-	"holdfast/internal/testkit/virtualtime"
 )
 
 // The file is reached through links that are swapped, as in a volume of a ConfigMap.
@@ -34,7 +34,7 @@ func TestSourceFollowsItsFile(t *testing.T) {
 	if err := os.Symlink("..data/peers", c.PeersFile); err != nil {
 		t.Fatal(err)
 	}
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s, err := NewSource(c, vfs.Default, zap.NewNop())
 		if err != nil {
 			t.Fatal(err)

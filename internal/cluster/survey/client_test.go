@@ -10,10 +10,10 @@ import (
 	"net/http/httptest"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"holdfast/internal/lib/throttle"
-	"holdfast/internal/testkit/virtualtime"
 )
 
 // A member that closes a connection at the end of its own survey is not taken for silent (V1).
@@ -34,7 +34,7 @@ func TestClosedConnectionIsNoSilence(t *testing.T) {
 
 // The limit of a status is for each round trip. A distant peer is heard, and an absent one costs the limit once.
 func TestSilenceIsPerRoundTrip(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var dials int
 		status := func(roundTrip time.Duration) error {
 			dial := func(ctx context.Context, _, _ string) (net.Conn, error) {

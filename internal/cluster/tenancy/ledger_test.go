@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -16,7 +17,6 @@ import (
 	"holdfast/internal/state/member"
 	"holdfast/internal/state/mvcc"
 	"holdfast/internal/storage/store"
-	"holdfast/internal/testkit/virtualtime"
 )
 
 // rig is a machine with its ledger, and applies entries as a node does.
@@ -293,7 +293,7 @@ func TestDemands(t *testing.T) {
 
 // A member that applies an hour of puts at once finds no debt if they kept to the rate. A debt falls without entries.
 func TestRateFollowsClusterTime(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, mvcc.Options{})
 		r.do(addTenant("a", "", command.TenantLimits{Size: 10_000, Rate: 100}))
 		var entries [][]byte
@@ -318,7 +318,7 @@ func TestRateFollowsClusterTime(t *testing.T) {
 
 // Empty values cost as much as they take in the store. A smaller size does not leave a debt beyond the new burst.
 func TestDebt(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, mvcc.Options{})
 		r.do(addTenant("a", "", command.TenantLimits{Size: 10_000, Rate: 1}))
 		r.do(put("/a/k", 0))
@@ -335,7 +335,7 @@ func TestDebt(t *testing.T) {
 
 // Large puts that another member has admitted beyond the burst leave the room for locks.
 func TestLargePutsEndAtTheBurst(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, mvcc.Options{})
 		r.do(addTenant("a", "", command.TenantLimits{Size: 10_000, Rate: 1}))
 		for range 3 {

@@ -6,10 +6,10 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"holdfast/internal/lib/ident"
-	"holdfast/internal/testkit/virtualtime"
 )
 
 // pipeListener accepts the connections that are sent to it, until it is closed.
@@ -32,7 +32,7 @@ func (l pipeListener) Addr() net.Addr { return &net.TCPAddr{} }
 
 // After 100 ms of resets, a link connects again within its second pause. The quick attempts do not lengthen the pauses.
 func TestBriefResets(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		l := pipeListener{conns: make(chan net.Conn, 16)}
 		l.closed, l.close = context.WithCancel(t.Context())
 		var resets atomic.Bool

@@ -12,7 +12,6 @@ import (
 
 	"holdfast/internal/lib/codec"
 	"holdfast/internal/lib/ident"
-	"holdfast/internal/testkit/virtualtime"
 )
 
 // slowSink is a sink with a slow first write, which only one connection at a time may use, like the
@@ -42,7 +41,7 @@ func (s *slowSink) Write(n uint64, chunk []byte) error {
 // A transfer continues if its sender reconnects twice while a chunk is being stored. It is not
 // dropped when its first connection ends.
 func TestSnapshotComesBackTwice(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := &slowSink{turn: make(chan struct{}, 1), began: make(chan struct{}), release: make(chan struct{})}
 		m := &member{id: 2, onSnapshot: func(ident.MemberID, *raftpb.Message, uint64) (Sink, error) { return s, nil }}
 		limits := quick

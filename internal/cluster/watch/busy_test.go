@@ -3,10 +3,10 @@ package watch
 import (
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"holdfast/internal/state/mvcc"
-	"holdfast/internal/testkit/virtualtime"
 )
 
 // In a busy moment clients take nothing while writes go on. The ring grows for the watchers that
@@ -54,7 +54,7 @@ func TestBusyMoment(t *testing.T) {
 
 // A client that does not read holds the memory of the ring for a limited time only.
 func TestPatience(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		const most = 1 << 20
 		w := newWorld(t, mvcc.Options{}, Options{RingBytes: 64 << 10, RingMaxBytes: most})
 		s := w.opened()

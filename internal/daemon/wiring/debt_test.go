@@ -2,18 +2,18 @@ package wiring
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"holdfast/internal/lib/throttle"
 	"holdfast/internal/lib/writeback"
 	"holdfast/internal/storage/store"
-	"holdfast/internal/testkit/virtualtime"
 )
 
 // Compactions find the pace that just keeps up: beside a store whose level 0 grows unless they work
 // for a third of the time, they come to work about that much, without ever being late.
 func TestMergesKeepUp(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		d := &compactionDebt{writers: throttle.New(), queue: writeback.New(nil)}
 		d.writers.Begin()
 		sublevels := 4.0

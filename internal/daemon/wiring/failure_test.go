@@ -11,12 +11,11 @@ import (
 	"go.uber.org/zap"
 
 	"holdfast/internal/config"
-	"holdfast/internal/testkit/virtualtime"
 )
 
 // Start reports a failure of the node once, although it learns of it twice.
 func TestFailureIsReportedOnce(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := config.Default("holdfast")
 		c.DataDir = "data"
 		m, err := Open(&c, Options{FS: vfs.NewMem(), Logger: zap.NewNop(), Registerer: prometheus.NewRegistry()})

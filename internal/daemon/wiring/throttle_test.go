@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -12,7 +13,6 @@ import (
 	"holdfast/internal/lib/throttle"
 	"holdfast/internal/lib/writeback"
 	"holdfast/internal/storage/store"
-	"holdfast/internal/testkit/virtualtime"
 )
 
 // slowFS is a file system on which every operation takes a millisecond.
@@ -87,7 +87,7 @@ func TestTablesArePaced(t *testing.T) {
 		{"another file is removed", true, store.Debt{}, remove("MANIFEST-1"), 0},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				work := c.work(throttledSlowFS(c.waiting, c.owed))
 				began := time.Now()
 				for range 1000 {

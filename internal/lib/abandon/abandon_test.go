@@ -3,9 +3,8 @@ package abandon
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 	"time"
-
-	"holdfast/internal/testkit/virtualtime"
 )
 
 // Run waits for the work, but at most for the grace after its context has ended. Only abandoned work calls late.
@@ -21,7 +20,7 @@ func TestRun(t *testing.T) {
 		{"work that ends later", time.Minute, time.Second, time.Second + grace, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				ctx, cancel := context.WithTimeout(t.Context(), c.stop)
 				defer cancel()
 				began, late := time.Now(), make(chan struct{}, 1)

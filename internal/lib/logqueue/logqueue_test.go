@@ -12,8 +12,6 @@ import (
 
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
-
-	"holdfast/internal/testkit/virtualtime"
 )
 
 // output takes lines once open is closed, unless err is set.
@@ -41,7 +39,7 @@ func newQueue(w io.Writer) *Queue {
 
 // An output that takes nothing delays no writer, and an exit by a second. Each line arrives in order or is counted.
 func TestStalledOutput(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		o, before := &output{open: make(chan struct{})}, Dropped()
 		q, other := newQueue(o), newQueue(&output{open: o.open})
 		const size, fit, extra = 1 << 10, maxBytes >> 10, 100
@@ -69,7 +67,7 @@ func TestStalledOutput(t *testing.T) {
 
 // Lines that a full disk refuses are reported once it has room again.
 func TestFailingOutput(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		o := &output{open: make(chan struct{}), err: syscall.ENOSPC}
 		close(o.open)
 		q := newQueue(o)

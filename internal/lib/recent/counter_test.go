@@ -3,17 +3,17 @@ package recent
 import (
 	"math/rand/v2"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"holdfast/internal/lib/metric"
-	"holdfast/internal/testkit/virtualtime"
 )
 
 // A Counter agrees with a list of all events to within a minute, and its memory is limited by its window.
 func TestCounterIsRecent(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		const window = 10 * time.Minute
 		r, random := prometheus.NewRegistry(), rand.New(rand.NewPCG(1, 2))
 		c := NewCounter(r, "a", "tests", window, metric.Counter(r, "total", "All tests."))

@@ -2,16 +2,15 @@ package recent
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-
-	"holdfast/internal/testkit/virtualtime"
 )
 
 // A slow phase shows at once after a long fast one, and is forgotten after five minutes.
 func TestLatencyIsRecent(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r, all := prometheus.NewPedanticRegistry(), 0
 		histogram := prometheus.ObserverFunc(func(float64) { all++ })
 		l := NewLatency(r, "x", "tests", prometheus.Labels{"To": "a"}, histogram, []float64{0.001, 0.1, 1})

@@ -4,15 +4,14 @@ import (
 	"context"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
-
-	"holdfast/internal/testkit/virtualtime"
 )
 
 // Writers wait while the log or the applier is at work, however long that takes, and for a while
 // after each write (throttle.P1).
 func TestWaiting(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := New()
 		expect := func(what string, want bool) {
 			t.Helper()
@@ -40,7 +39,7 @@ func TestWaiting(t *testing.T) {
 // A rest is as long as its share says, but never longer than the longest one (throttle.P2), and a part of
 // it is left out in haste. If the share is exact, rests that took too long shorten later ones.
 func TestRests(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := New()
 		share := Share{PauseFactor: 4, MaxPause: 20 * time.Millisecond, MinWork: time.Millisecond, Exact: true}
 		haste := 0.0
@@ -91,7 +90,7 @@ func TestRests(t *testing.T) {
 // Goroutines that share a Work rest together, so that none of them takes a processor during the
 // rest.
 func TestRestsTogether(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := New()
 		w.Begin()
 		work := w.Work(Share{PauseFactor: 7, MaxPause: time.Second})

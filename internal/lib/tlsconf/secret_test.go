@@ -10,13 +10,13 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"holdfast/internal/testkit/seed"
 	"holdfast/internal/testkit/servertest"
-	"holdfast/internal/testkit/virtualtime"
 )
 
 // inRole returns a Builder with a secret file, and the function that replaces the file.
@@ -187,7 +187,7 @@ func TestSecretAndClocks(t *testing.T) {
 	}
 	valid("at the start")
 	write([]byte("damaged"))
-	virtualtime.Test(t, func(*testing.T) {
+	synctest.Test(t, func(*testing.T) {
 		valid("after the clock was set back")
 		for _, pause := range []time.Duration{Year / 4, Year / 4, Year / 4, 5 * Year} {
 			time.Sleep(pause)

@@ -7,11 +7,10 @@ import (
 	"path/filepath"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
-
-	"holdfast/internal/testkit/virtualtime"
 )
 
 // A certificate is created once, works for a client that trusts the file, and is replaced when it
@@ -87,7 +86,7 @@ func TestSelfSigned(t *testing.T) {
 // the old file can connect until the old certificate expires, and one with the new file for another
 // year.
 func TestRenew(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		fs := vfs.NewMem()
 		s := SelfSigned{FS: fs, Dir: "own", Hosts: []string{"localhost"}, Valid: Year}
 		cert, key, _, err := s.Make()

@@ -10,13 +10,13 @@ import (
 	"sync"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"holdfast/internal/lib/throttle"
 	"holdfast/internal/testkit/seed"
-	"holdfast/internal/testkit/virtualtime"
 )
 
 // modelDisk takes a fixed time for each byte, and records the pieces.
@@ -75,7 +75,7 @@ func create(t *testing.T, fs vfs.FS, name string, size int) vfs.File {
 
 // Files take turns, and leave less than a piece to their syncs. Two disks work at the same time (Q1).
 func TestOnePieceInFlight(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		d := &modelDisk{perByte: 100}
 		q := d.queue(nil)
 		var files sync.WaitGroup
@@ -108,7 +108,7 @@ func TestSizeOfPieces(t *testing.T) {
 		{"100 MB/s in a hurry", 10, true, 1, 32 * minPiece},
 		{"10 MB/s long after a hurry", 100, true, 1, minPiece},
 	} {
-		virtualtime.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			d, writers := &modelDisk{perByte: c.perByte}, throttle.New()
 			if c.waiting {
 				writers.Begin()
@@ -125,7 +125,7 @@ func TestSizeOfPieces(t *testing.T) {
 
 // A disk that was fast gets small pieces when it has become slow, even if all files are smaller than its old ones (Q2).
 func TestDiskSlowsDown(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		d := &modelDisk{perByte: 1}
 		fs := d.queue(nil).FS(vfs.NewMem())
 		check(t, create(t, fs, "large", 2*maxPiece).Close())
@@ -141,7 +141,7 @@ func TestDiskSlowsDown(t *testing.T) {
 // A log that is never idle waits for one piece in each write, and leaves about half of the disk to the pieces. A
 // stalled log does not stop them (Q5).
 func TestTurnsWithTheLog(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		const logTime, logWrites = 30 * time.Millisecond, 8
 		d, writers := &modelDisk{perByte: 10}, throttle.New()
 		s := &stream{queue: d.queue(writers)}
@@ -171,7 +171,7 @@ func TestTurnsWithTheLog(t *testing.T) {
 func TestPiecesKeepUpWithTheLog(t *testing.T) {
 	const logBytes = 1 << 20
 	for urgency, want := range map[float64]int64{0: logBytes, 1: 4 * logBytes} {
-		virtualtime.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			d, writers := &modelDisk{perByte: 200}, throttle.New()
 			s := &stream{queue: d.queue(writers)}
 			s.queue.Hurry(urgency)
@@ -188,7 +188,7 @@ func TestPiecesKeepUpWithTheLog(t *testing.T) {
 // The error of a piece that is still in flight reaches the sync, and all later calls (Q3).
 func TestErrorIsNeverLost(t *testing.T) {
 	for _, first := range []func(vfs.File) error{vfs.File.Sync, vfs.File.SyncData} {
-		virtualtime.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			d := &modelDisk{perByte: 100, failAt: 2}
 			f := create(t, d.queue(nil).FS(vfs.NewMem()), "a", 2*minPiece)
 			errFirst := first(f)
@@ -230,7 +230,7 @@ func TestScratch(t *testing.T) {
 		{time.Second, size - 1, size, 0},
 		{time.Second, 0, size, 4},
 	} {
-		virtualtime.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			d, fs := &modelDisk{perByte: 100, failAt: c.failAt}, vfs.NewMem()
 			s := d.queue(nil).WatchScratch(fs, "tmp", c.memory)
 			check(t, fs.MkdirAll("tmp/parts", 0o700))

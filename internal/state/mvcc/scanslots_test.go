@@ -5,14 +5,12 @@ import (
 	"errors"
 	"testing"
 	"testing/synctest"
-
-	"holdfast/internal/testkit/virtualtime"
 )
 
 // With one slot, one large read runs at a time. A waiting read gives up when its context ends, a
 // long read lets others pass, and every slot is returned.
 func TestScanSlots(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(context.Background())
 		gate := newScanSlots(1)
 		steps := func(ctx context.Context, v *scanThrottle, n int) error {

@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -13,7 +14,6 @@ import (
 
 	"holdfast/internal/storage/pinfs"
 	"holdfast/internal/testkit/seed"
-	"holdfast/internal/testkit/virtualtime"
 )
 
 func must(t *testing.T, err error) {
@@ -130,7 +130,7 @@ func (d fullDisk) Create(name string, category vfs.DiskWriteCategory) (vfs.File,
 
 // A deleted file comes back as soon as the store looks for it, even if that must wait for room on the disk.
 func TestStatOnAFullDisk(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		fs, dir := start(t, 100)
 		name, freed := filepath.Join(dir, "1.blob"), time.Now().Add(time.Minute)
 		must(t, os.WriteFile(name, []byte("value"), 0o600))

@@ -11,8 +11,6 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
-
-	"holdfast/internal/testkit/virtualtime"
 )
 
 // failingStore opens a store on a file system that fails writes and syncs of files whose names
@@ -86,7 +84,7 @@ func TestFailedWrites(t *testing.T) {
 // After a failed flush Pebble retries at once, but the store does no more work, and Close ends the
 // retry (store.S4).
 func TestFailedFlushRests(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		mem := vfs.NewMem()
 		if err := Create(mem, "data/store", testIdentity, nil); err != nil {
 			t.Fatal(err)
@@ -251,7 +249,7 @@ func TestCloseBesideAFlush(t *testing.T) {
 }
 
 // While writes wait for a flush, the store shows progress only if the disk takes the tables.
-func TestStall(t *testing.T) { virtualtime.Test(t, testStall) }
+func TestStall(t *testing.T) { synctest.Test(t, testStall) }
 
 func testStall(t *testing.T) {
 	fs := vfs.NewMem()

@@ -16,8 +16,6 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
-
-	"holdfast/internal/testkit/virtualtime"
 )
 
 // observed is a store with waste in its blob files, whose operations on files a test can watch and delay.
@@ -133,7 +131,7 @@ func TestBlockedRewriterHoldsNoLock(t *testing.T) {
 }
 
 func TestRemovalsAreAwaited(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		db := openObserved(t)
 		reached, resume := db.delay(func(op errorfs.Op) bool { return op.Kind == errorfs.OpRemove && isBlob(op.Path) })
 		mustAll(t, shrinkAll(t, db.DB))

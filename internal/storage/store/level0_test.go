@@ -3,11 +3,10 @@ package store
 import (
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
-
-	"holdfast/internal/testkit/virtualtime"
 )
 
 // heldMerges is a file system on which merges wait until release is closed.
@@ -25,7 +24,7 @@ func (fs heldMerges) Create(name string, category vfs.DiskWriteCategory) (vfs.Fi
 
 // After merges have become urgent, level 0 takes as many flushes again. Then writes wait for a merge.
 func TestWritesGoOnDuringUrgentMerge(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		fs := heldMerges{vfs.NewMem(), make(chan struct{})}
 		if err := Create(keyed(fs), "data/store", testIdentity, nil); err != nil {
 			t.Fatal(err)

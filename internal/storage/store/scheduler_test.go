@@ -12,8 +12,6 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
-
-	"holdfast/internal/testkit/virtualtime"
 )
 
 // A store that needs a merge starts none if opening fails at one of its last steps. The next Open runs that merge.
@@ -44,7 +42,7 @@ func TestFailedOpenStartsNoMerge(t *testing.T) {
 			}
 
 			// A merge of the failed attempt would panic meanwhile.
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				db, err := Open(mem, "store", testIdentity, Options{})
 				mustAll(t, err)
 				synctest.Wait()
@@ -76,7 +74,7 @@ func (s *busyStore) Schedule(merge pebble.CompactionGrantHandle) bool {
 
 // From start to Unregister, as many merges run as the store allows.
 func TestMergeScheduler(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s, db := newMergeScheduler(), &busyStore{running: make(chan pebble.CompactionGrantHandle, 10)}
 		interval := func() { <-time.After(grantInterval) }
 		s.Register(2, db)

@@ -50,7 +50,7 @@ func TestRulesCatch(t *testing.T) {
 		{"no-sleep-in-tests", "x_test.go", code("func f() { time.Sleep(1) }"), "it sleeps"},
 		{"no-sleep-in-tests", "x_test.go", code("func f() { rest := time.NewTimer(1); <-rest.C }"), "it sleeps"},
 		{"no-sleep-in-tests", "x_test.go", code("func f() { select { case <-done: case <-time.After(1): } }"), ""},
-		{"no-sleep-in-tests", "x_test.go", code("func f() { virtualtime.Test(t, func() { time.Sleep(1) }) }"), ""},
+		{"no-sleep-in-tests", "x_test.go", code("func f() { synctest.Test(t, func() { time.Sleep(1) }) }"), ""},
 		{"no-sleep-in-tests", "x_test.go", code("func f() { memnet.Virtual(t, g) }", "func g() { h() }", "func h() { time.Sleep(1) }"), ""},
 		{"no-sleep-in-tests", "x_test.go", code("func f() { memnet.Virtual(t, g); g() }", "func g() { time.Sleep(1) }"), "it sleeps"},
 		{"no-sleep-in-tests", "x.go", code(`import "time"`, "", "func f() { time.Sleep(1) }"), ""},

@@ -146,9 +146,7 @@ type virtualTime struct {
 
 func newVirtualTime(files []File) virtualTime {
 	v := virtualTime{spans: map[string][]ast.Node{}, runners: map[string]bool{
-		"virtualtime.Test": true, "memnet.Virtual": true, "membertest.Virtual": true, "membertest.RunVirtual": true,
-		"synctest.Test": true, // in holdfasttest, whose users call it
-
+		"synctest.Test": true, "memnet.Virtual": true, "membertest.Virtual": true, "membertest.RunVirtual": true,
 		"Virtual": true, "bubble": true, // within their own packages, or as short names
 	}}
 	for grown := true; grown; {

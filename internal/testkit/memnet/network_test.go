@@ -8,9 +8,8 @@ import (
 	"os"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
-
-	"holdfast/internal/testkit/virtualtime"
 )
 
 // pair is a connection from host a to host b.
@@ -22,7 +21,7 @@ type pair struct {
 }
 
 func withPair(t *testing.T, test func(t *testing.T, p pair)) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		p := pair{Network: New()}
 		p.a, p.b = p.Host("a"), p.Host("b")
 		p.listener, _ = p.b.Listen("tcp", p.b.FreeAddress())

@@ -13,9 +13,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
-
-	"holdfast/internal/testkit/virtualtime"
 )
 
 // TestHost is the name of the host that Listen and Dialer use.
@@ -60,7 +59,7 @@ func Bubble(t *testing.T, test func(t *testing.T)) {
 			panic(fmt.Sprintf("%v\n%s", p, strings.Join(stacksOf(&bubble), "")))
 		}
 	}()
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		header, _, _ := strings.Cut(string(debug.Stack()), "\n")
 		bubble.Store(header[strings.LastIndex(header, ",")+1:])
 		test(t)

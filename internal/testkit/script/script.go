@@ -14,8 +14,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-
-	"holdfast/internal/testkit/virtualtime"
+	"testing/synctest"
 )
 
 var rewrite = flag.Bool("rewrite", false, "write what the scripts print into their files")
@@ -61,7 +60,7 @@ func Run(t *testing.T, begin func(*testing.T) Subject) {
 	}
 	for _, file := range files {
 		t.Run(filepath.Base(file), func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) { runFile(t, file, begin(t)) })
+			synctest.Test(t, func(t *testing.T) { runFile(t, file, begin(t)) })
 		})
 	}
 }

@@ -7,11 +7,11 @@ import (
 	"reflect"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 	"unicode/utf16"
 
 	"holdfast/internal/cli/cmdline"
-	"holdfast/internal/testkit/virtualtime"
 )
 
 // TestScriptAsSaved: the encoding and the line ends of a script do not matter. (etcdctl takes a
@@ -58,7 +58,7 @@ func TestTransactionIsReadWhole(t *testing.T) {
 			t.Errorf("%.80q: got %v, want %s", script, err, want)
 		}
 	}
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		for after, accepted := range map[string]bool{"": true, " \r\n\n": true, "get a\n": false} {
 			pipe, writer := io.Pipe() // it stays open
 			go func() {

@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"go.uber.org/zap"
@@ -14,13 +15,12 @@ import (
 	"holdfast/internal/cluster/node/nodetest"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/machine"
-	"holdfast/internal/testkit/virtualtime"
 )
 
 // A backlog takes several passes. A compaction between two of them keeps the history from which the later lines get their keys.
 func TestCompactionDuringBacklog(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "audit.log")
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		_, seats := nodetest.StartCluster(t, 1, nil)
 		seat := seats[0]
 		<-seat.Ready()

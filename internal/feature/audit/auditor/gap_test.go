@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"go.uber.org/zap"
@@ -16,14 +17,13 @@ import (
 	"holdfast/internal/feature/audit/auditlog"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/machine"
-	"holdfast/internal/testkit/virtualtime"
 )
 
 // While the file cannot be written, the notes are kept up to a limit. Beyond it the older half of them goes, and the file says
 // which changes are missing.
 func TestTooManyNotes(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "audit.log")
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		_, seats := nodetest.StartCluster(t, 1, nil)
 		seat := seats[0]
 		<-seat.Ready()
@@ -94,7 +94,7 @@ func TestTooManyNotes(t *testing.T) {
 
 // Unless a test says otherwise, the notes that wait for the file may have the 1 GiB that the manual promises.
 func TestNoteLimit(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		_, seats := nodetest.StartCluster(t, 1, nil)
 		if a := New(Config{Node: seats[0].Node}); a.maxChangelogBytes != 1<<30 {
 			t.Errorf("the limit is %d", a.maxChangelogBytes)

@@ -4,10 +4,10 @@ import (
 	"fmt"
 	"math"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"holdfast/internal/state/command"
-	"holdfast/internal/testkit/virtualtime"
 )
 
 func point(key string) command.Interval {
@@ -16,7 +16,7 @@ func point(key string) command.Interval {
 
 // Few reads are all kept. Many keep their total and about their shares, and the memory stays bounded.
 func TestReads(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var r Reads
 		for _, perSecond := range []int{5, 200} {
 			began := time.Now()

@@ -7,6 +7,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -16,7 +17,6 @@ import (
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/machine"
 	"holdfast/internal/state/mvcc"
-	"holdfast/internal/testkit/virtualtime"
 )
 
 func deleteNow(r *Record, revision int, prefix string, keys int64) {
@@ -32,7 +32,7 @@ func storyOf(t *testing.T, records ...*Record) []*recorded {
 // However a deletion is spread over periods, it is one event with its total, dated before its first key.
 func TestDeletionsAgainstLedger(t *testing.T) {
 	for seed := range uint64(30) {
-		virtualtime.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			random, r := rand.New(rand.NewPCG(seed, 0)), start(disk(t))
 			defer r.Close(nil)
 			routine := random.Int64N(3)
@@ -69,7 +69,7 @@ func TestDeletionsAgainstLedger(t *testing.T) {
 
 // A routine job does not displace an accident from "status".
 func TestAccidentStaysNotable(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := start(disk(t))
 		defer r.Close(nil)
 		for i, prefix := range []string{"/tmp/", "/config/", "/tmp/", "/tmp/"} {
@@ -85,7 +85,7 @@ func TestAccidentStaysNotable(t *testing.T) {
 
 // A client that is refused now and then is one incident. It survives a crash, and never becomes usual.
 func TestLockOut(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		fs := disk(t)
 		r := start(fs)
 		defer r.Close(nil)
@@ -107,7 +107,7 @@ func TestLockOut(t *testing.T) {
 
 // A restart loop is counted, and displaces nothing from the smallest record.
 func TestRestartLoop(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		fs := disk(t)
 		for run := range 300 {
 			r := startAt(fs, "data/record", 2<<20)
@@ -142,7 +142,7 @@ func TestCompactionsFold(t *testing.T) {
 // Files with episodes stay readable.
 func TestGoldenEpisodes(t *testing.T) {
 	const path = "testdata/v1-episodes"
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		if *rewrite {
 			_ = os.RemoveAll(path)
 			r := startAt(vfs.Default, path, MaxBytes)
@@ -163,7 +163,7 @@ func TestGoldenEpisodes(t *testing.T) {
 // The crashes in a restart loop's event stay readable.
 func TestGoldenRestartLoop(t *testing.T) {
 	const path, runs = "testdata/v1-restarts", keptRuns + 3
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		if *rewrite {
 			_ = os.RemoveAll(path)
 		}
@@ -184,7 +184,7 @@ func TestGoldenRestartLoop(t *testing.T) {
 // Each application that is locked out is named, however much a stranger fails in the same way. One that spreads its
 // attempts over the members sends each of them only a few.
 func TestLockOutsBesideStranger(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := start(disk(t))
 		defer r.Close(nil)
 		fail := func(user string, times int) {
@@ -210,7 +210,7 @@ func TestLockOutsBesideStranger(t *testing.T) {
 
 // An accident beside a routine job of the same tree has its own prefix and revision in the line.
 func TestDeletionsNameTheirParts(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := start(disk(t))
 		defer r.Close(nil)
 		pass(r, Interval, 0)
@@ -226,7 +226,7 @@ func TestDeletionsNameTheirParts(t *testing.T) {
 
 // A member may crash soon after a mass deletion, or because of it.
 func TestDeletionSurvivesCrash(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		fs := disk(t)
 		r := start(fs)
 		defer r.Close(nil)
@@ -249,7 +249,7 @@ func TestLatestStaysNotable(t *testing.T) {
 
 // A loop stays one if its runs have failing clients, or are killed before they have recorded their start.
 func TestRestartLoopInBadWeather(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		fs := disk(t)
 		for run := range 30 {
 			r := start(fs)

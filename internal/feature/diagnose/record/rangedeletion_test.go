@@ -5,12 +5,12 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/machine"
 	"holdfast/internal/state/mvcc"
-	"holdfast/internal/testkit/virtualtime"
 )
 
 func deleteRangeNow(r *Record, revision int, prefix string, keys int64) {
@@ -25,7 +25,7 @@ func linesOf(events []*recorded) []*recorded { return slices.DeleteFunc(events, 
 // A job is one line at any pace. It does not hide an accident of the same caller.
 func TestRegularRangeDeletions(t *testing.T) {
 	for _, every := range []time.Duration{20 * time.Second, 5 * time.Minute, time.Hour} {
-		virtualtime.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			r := start(disk(t))
 			defer r.Close(nil)
 			for i := range 100 {
@@ -48,7 +48,7 @@ func TestRegularRangeDeletions(t *testing.T) {
 // A burst keeps its line only if the recorded calls do not explain it. Each call of a script has its command.
 func TestRangeDeletionsInABurst(t *testing.T) {
 	for singleKeys, want := range map[int64]int{1: 5, 600: 6} {
-		virtualtime.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			r := start(disk(t))
 			defer r.Close(nil)
 			pass(r, Interval, 0)
@@ -71,7 +71,7 @@ func TestLargeDeletionKeepsItsLine(t *testing.T) {
 		"one job":   func(i int) string { return fmt.Sprint("/app/", i, "/") },
 		"many jobs": func(i int) string { return "/" + strings.Repeat("a", i+1) + "/" },
 	} {
-		virtualtime.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			r := start(disk(t))
 			defer r.Close(nil)
 			for i := range 70 {

@@ -21,7 +21,6 @@ import (
 	"holdfast/internal/lib/event"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/testkit/seed"
-	"holdfast/internal/testkit/virtualtime"
 )
 
 var rewrite = flag.Bool("rewrite", false, "write the golden files again")
@@ -79,7 +78,7 @@ func loadOf(t *testing.T, r *Record) *holdfastpb.LoadResponse {
 
 // Across stops, crashes and the removal of the short periods, each call is counted once, and each crash is named.
 func TestAgainstLedger(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		seed := seed.Of(t)
 		random, fs := rand.New(rand.NewPCG(seed, 0)), disk(t)
 		puts, crashes := int64(0), 0
@@ -148,7 +147,7 @@ func TestWeekFits(t *testing.T) {
 // R1, R3: on a bad disk nothing waits, the last hour stays readable, older items stay, and the loss is reported.
 func TestBadDisk(t *testing.T) {
 	for _, fault := range []string{"full", "stalled"} {
-		virtualtime.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			var bad atomic.Bool
 			recovered := make(chan struct{})
 			fs := errorfs.Wrap(disk(t), errorfs.InjectorFunc(func(op errorfs.Op) error {
@@ -184,7 +183,7 @@ func TestBadDisk(t *testing.T) {
 
 // R3: the record goes on after its folder was deleted, and after too many events.
 func TestLossesAreNamed(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		fs := disk(t)
 		r := start(fs)
 		defer r.Close(nil)
@@ -222,7 +221,7 @@ func TestDamage(t *testing.T) {
 
 // The files of release 0.5.0 stay readable.
 func TestGolden(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := Open("m1", vfs.Default, "testdata/v1")
 		mustTell(t, r, "m1 started with release 1.0\n"+
 			"900 keys were deleted through m1 within 10 s, mostly Txn of /a/* by user u at ::1\n"+

@@ -5,17 +5,16 @@ import (
 	"math/rand/v2"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
-
-	"holdfast/internal/testkit/virtualtime"
 )
 
 // The same load stands out at a quiet member, and not at a busier one.
 func TestLoadByUsualLoad(t *testing.T) {
 	for usual, want := range map[float32]bool{20: true, 3000: false} {
-		virtualtime.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			r := start(disk(t))
 			defer r.Close(nil)
 			for _, calls := range []float32{usual, usual, usual, 6000, usual} {
@@ -30,7 +29,7 @@ func TestLoadByUsualLoad(t *testing.T) {
 
 // The first refusal of a trusted certificate is an incident. That of a stranger is none.
 func TestRefusedCertificateIsNamedAtOnce(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := start(disk(t))
 		defer r.Close(nil)
 		for _, user := range []string{"shop", ""} {
@@ -46,7 +45,7 @@ func TestRefusedCertificateIsNamedAtOnce(t *testing.T) {
 
 // Each crash counts once and for crashWindow, also in a restart loop. A clean stop never counts.
 func TestCrashesAgainstLedger(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		random, fs := rand.New(rand.NewPCG(1, 0)), disk(t)
 		var ledger []time.Time
 		for run := range 120 {

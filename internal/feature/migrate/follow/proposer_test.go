@@ -5,19 +5,19 @@ import (
 	"errors"
 	"fmt"
 	"testing"
+	"testing/synctest"
 
 	"holdfast/internal/cluster/node"
 	"holdfast/internal/cluster/node/nodetest"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/machine"
-	"holdfast/internal/testkit/virtualtime"
 )
 
 // TestReplayAcrossLeaders repeats many revisions without waiting for each, over a change of the leader. All members
 // see the state of the following, and none has another state of the keys.
 func TestReplayAcrossLeaders(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		_, all := nodetest.StartCluster(t, 3, nil)
 		first := nodetest.Leader(t, all)
 		raise := command.VersionRaise{Version: machine.FollowVersion}
@@ -85,7 +85,7 @@ func canceled(t *testing.T) context.Context {
 // TestReplayNeedsSpace checks that without space a revision is refused if it makes the store grow, and
 // that nothing is proposed that the machine does not know.
 func TestReplayNeedsSpace(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		_, all := nodetest.StartCluster(t, 1, func(c *node.Config) { c.Settings.QuotaBackendBytes = 1000 })
 		r := nodetest.Leader(t, all)
 		outcome := func(c command.Change) error {

@@ -2,14 +2,13 @@ package follow
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
-
-	"holdfast/internal/testkit/virtualtime"
 )
 
 // A source that does not answer shows in the status long before the question times out.
 func TestSilentSource(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var f Follower
 		f.recordQuestion()
 		for _, want := range []string{"", "the source has not answered for 4s"} {

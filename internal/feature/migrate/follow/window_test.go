@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"holdfast/internal/cluster/node"
@@ -14,7 +15,6 @@ import (
 	"holdfast/internal/state/command"
 	"holdfast/internal/state/machine"
 	"holdfast/internal/storage/store"
-	"holdfast/internal/testkit/virtualtime"
 )
 
 // lossy is a node that applies revisions in order and loses some commands, or their answers.
@@ -64,7 +64,7 @@ func (l *lossy) Replay(r *command.Replay, decided func(machine.Reply, error)) {
 
 // TestWindow: every revision gets into the store, whatever is lost on the way, and whether or not that was told (W1).
 func TestWindow(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		l := &lossy{random: rand.New(rand.NewPCG(1, 2)), applied: 1}
 		w := newWindow(l)
 		const last = 5000
@@ -82,7 +82,7 @@ func TestWindow(t *testing.T) {
 
 // TestWindowEnds: a refusal that stays ends the window, and so does another leader.
 func TestWindowEnds(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		one := &command.Replay{Epoch: 1, Revision: 2, Changes: []command.Change{{Key: []byte("k")}}}
 		for _, refusal := range []error{machine.ErrEpoch, machine.ErrDiffers} {
 			w := newWindow(&lossy{random: rand.New(rand.NewPCG(1, 2)), applied: 1, refuse: refusal})
@@ -107,7 +107,7 @@ func TestWindowEnds(t *testing.T) {
 // TestWindowRepeatsTheLast: a lone revision whose command fails gets into the store although nothing comes after
 // it, and a refusal that stays ends the wait for the next one.
 func TestWindowRepeatsTheLast(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		l := &lossy{random: rand.New(rand.NewPCG(1, 2)), applied: 1, refuse: node.ErrTimeout}
 		w := newWindow(l)
 		// alone proposes a revision, and waits a minute for a next one that does not come.

@@ -11,7 +11,6 @@ import (
 
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/testkit/fakedisk"
-	"holdfast/internal/testkit/virtualtime"
 )
 
 func revision(n int, value []byte) Revision {
@@ -69,7 +68,7 @@ func TestSpool(t *testing.T) {
 
 // TestFullSpool: while the disk has no room, the watch waits, and nothing is lost.
 func TestFullSpool(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		disk := fakedisk.New(1 << 30)
 		disk.Show(10_000)
 		s := NewSpool(SpoolOptions{FS: disk, Dir: "d", MemoryBytes: 1000, FileBytes: 4000, MinFree: 5000})

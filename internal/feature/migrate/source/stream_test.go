@@ -3,15 +3,14 @@ package source
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 	"time"
-
-	"holdfast/internal/testkit/virtualtime"
 )
 
 // TestStalled: a stream that brings nothing is opened at another member, and gets more and more time. So a revision that takes long to
 // send arrives at last.
 func TestStalled(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f, member := new(Stream), new(Remote)
 		member.open, member.closed = context.WithCancel(t.Context())
 		f.watch.Store(&Watch{remote: member})

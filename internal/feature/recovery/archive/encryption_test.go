@@ -12,6 +12,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -19,7 +20,6 @@ import (
 	"holdfast/internal/feature/recovery/objstore"
 	"holdfast/internal/lib/crypt"
 	"holdfast/internal/lib/crypt/crypttest"
-	"holdfast/internal/testkit/virtualtime"
 )
 
 // encryptedLine begins an encrypted timeline in b.
@@ -372,7 +372,7 @@ func TestTwoLeadersRewrap(t *testing.T) {
 	rings := []*crypt.Keyring{ringOf(t, r.next, r.old), ringOf(t, crypt.NewMasterKey(), r.old)}
 	for seed := range uint64(20) {
 		r.begin()
-		virtualtime.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			var group sync.WaitGroup
 			for i, ring := range rings {
 				tl := firstLine(t, slow{r.bucket, rand.New(rand.NewPCG(seed, uint64(i)))}, ring)

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -31,7 +32,6 @@ import (
 	"holdfast/internal/state/mvcc"
 	"holdfast/internal/storage/store"
 	"holdfast/internal/storage/wal/waltest"
-	"holdfast/internal/testkit/virtualtime"
 )
 
 func check(t testing.TB, err error) {
@@ -176,7 +176,7 @@ func TestRestore(t *testing.T) {
 	if testing.Short() {
 		t.Skip("a long test")
 	}
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		_, seats := nodetest.StartCluster(t, 1, defaultTicks)
 		disk, random := vfs.NewMem(), rand.New(rand.NewPCG(1, 7))
 		r := begin(t, seats[0], disk)
@@ -229,7 +229,7 @@ func TestRestore(t *testing.T) {
 
 // A revision that is too large for a segment leaves no gap, and the times that are listed can be restored.
 func TestWindowsBesideLargeRevision(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		_, seats := nodetest.StartCluster(t, 1, defaultTicks)
 		r := begin(t, seats[0], vfs.NewMem(), func(c *Config) {
 			c.SegmentBytes, c.Interval, c.Recent = 2000, 10*time.Second, new(RecentChanges) // nothing fills this buffer
@@ -285,7 +285,7 @@ func (r *fixture) change(random *rand.Rand) {
 // An archive that is not where it was is away, not new: nothing is written until it is there again, or
 // until somebody says that a new one may begin.
 func TestAway(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		_, seats := nodetest.StartCluster(t, 1, defaultTicks)
 		disk := vfs.NewMem()
 		r := begin(t, seats[0], disk)
@@ -320,7 +320,7 @@ func TestUnmounted(t *testing.T) {
 	if testing.Short() {
 		t.Skip("a long test")
 	}
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		_, seats := nodetest.StartCluster(t, 1, defaultTicks)
 		disk := vfs.NewMem()
 		r := begin(t, seats[0], disk)
@@ -351,7 +351,7 @@ func (keeping) Remove(context.Context, string) error { return errRefused }
 
 // A bucket without the right to remove gets everything, and the report says what is wrong.
 func TestNoRightToRemove(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		_, seats := nodetest.StartCluster(t, 1, defaultTicks)
 		disk := vfs.NewMem()
 		r := begin(t, seats[0], disk, func(c *Config) { c.ObjectStore = keeping{c.ObjectStore} })
@@ -370,7 +370,7 @@ func TestNoRightToRemove(t *testing.T) {
 
 // Compactions delete nothing that the archive does not have, for ten minutes.
 func TestCompactionWaits(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		_, seats := nodetest.StartCluster(t, 1, defaultTicks)
 		r := begin(t, seats[0], &closed{FS: vfs.NewMem()})
 		<-r.seat.Ready()

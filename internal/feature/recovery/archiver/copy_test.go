@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -13,7 +14,6 @@ import (
 	"holdfast/internal/cluster/node/nodetest"
 	"holdfast/internal/feature/recovery/archive"
 	"holdfast/internal/feature/recovery/objstore"
-	"holdfast/internal/testkit/virtualtime"
 )
 
 // copyOf starts a copy of a member's disk, as a cluster of its own.
@@ -48,7 +48,7 @@ func TestCopy(t *testing.T) {
 			continue
 		}
 		t.Run(fmt.Sprint("forced=", forced), func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				_, seats := nodetest.StartCluster(t, 1, defaultTicks)
 				disk := vfs.NewMem()
 				r := begin(t, seats[0], disk)
@@ -102,7 +102,7 @@ func (b blind) List(ctx context.Context, folder, after string) ([]objstore.Entry
 // A timeline into which two pasts were written is found, whichever of them is longer.
 func TestMixedLine(t *testing.T) {
 	for _, puts := range [][2]int{{1, 1}, {1, 2}, {2, 1}} {
-		virtualtime.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			_, seats := nodetest.StartCluster(t, 1, defaultTicks)
 			disk := vfs.NewMem()
 			hide := func(c *Config) { c.ObjectStore, c.FanIn = blind{c.ObjectStore}, 64 }
@@ -134,7 +134,7 @@ func TestMixedLine(t *testing.T) {
 
 // A member that cannot write the first base backup of its new timeline tries that timeline again, and begins no others.
 func TestFirstBaseFails(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		_, seats := nodetest.StartCluster(t, 1, defaultTicks)
 		disk := vfs.NewMem()
 		r := begin(t, seats[0], disk)

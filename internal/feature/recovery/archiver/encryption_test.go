@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -21,7 +22,6 @@ import (
 	"holdfast/internal/lib/crypt"
 	"holdfast/internal/lib/crypt/crypttest"
 	"holdfast/internal/lib/ident"
-	"holdfast/internal/testkit/virtualtime"
 )
 
 // recording is an object store that keeps everything that was ever written to it, with the names.
@@ -148,7 +148,7 @@ func (v *vault) expectFailure(text string) {
 func TestEncryptionOnAndOff(t *testing.T) {
 	key := crypt.NewMasterKey()
 	ring, wrong := crypttest.Keyring(t, crypttest.KeyFile(t, key)), crypttest.Keyring(t)
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		v := newVault(t)
 		v.restart(nil)
 		v.put("public-name", 0)
@@ -207,7 +207,7 @@ func TestEncryptionOnAndOff(t *testing.T) {
 // to the encrypted timeline.
 func TestPlainSpoolAfterSwitch(t *testing.T) {
 	ring := crypttest.Keyring(t)
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		v := newVault(t)
 		v.restart(nil)
 		v.archived()
@@ -241,7 +241,7 @@ func TestPlainSpoolAfterSwitch(t *testing.T) {
 // The writer of a plain timeline stops when another member has begun an encrypted one, although it has never noticed that it did not lead.
 func TestPlainWriterStops(t *testing.T) {
 	ring := crypttest.Keyring(t)
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		v := newVault(t)
 		v.restart(nil)
 		v.archived()
@@ -265,7 +265,7 @@ func TestKillWhileEncryptionBegins(t *testing.T) {
 		if testing.Short() && kill%4 != 2 {
 			continue
 		}
-		virtualtime.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			v := newVault(t)
 			v.restart(nil)
 			v.archived()
@@ -303,7 +303,7 @@ func TestLeaderRotates(t *testing.T) {
 	ring, err := crypt.Open([]string{path}, []string{crypttest.KeyFile(t, public)})
 	check(t, err)
 	onlyNext, inSafe := crypttest.Keyring(t, crypttest.KeyFile(t, next)), crypttest.Keyring(t, crypttest.KeyFile(t, private))
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		v := newVault(t)
 		v.restart(ring)
 		v.archived()
@@ -363,7 +363,7 @@ func TestLeaderRotates(t *testing.T) {
 // otherwise spool plain files for that timeline.
 func TestFollowerHidesPlainLine(t *testing.T) {
 	ring := crypttest.Keyring(t)
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		v := newVault(t)
 		v.restart(nil)
 		v.archived()

@@ -5,6 +5,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -14,14 +15,13 @@ import (
 	"holdfast/internal/feature/recovery/archive"
 	"holdfast/internal/feature/recovery/restore"
 	"holdfast/internal/storage/store"
-	"holdfast/internal/testkit/virtualtime"
 )
 
 // A restore writes the local records of the golden file, and the first leader after it reads its parent timeline from them.
 func TestRestoredRecordsGolden(t *testing.T) {
 	golden, err := os.ReadFile("testdata/restored-records.txt")
 	check(t, err)
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		_, seats := nodetest.StartCluster(t, 1, defaultTicks)
 		<-seats[0].Ready()
 		f := begin(t, seats[0], vfs.NewMem())
@@ -65,7 +65,7 @@ func TestRestoredRecordsGolden(t *testing.T) {
 
 // Both versions of the record of the last timeline keep their bytes. Each golden file has the key, followed by the value.
 func TestTimelineRecordGolden(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		_, seats := nodetest.StartCluster(t, 1, defaultTicks)
 		<-seats[0].Ready()
 		f := begin(t, seats[0], vfs.NewMem())

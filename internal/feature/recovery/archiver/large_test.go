@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -13,13 +14,12 @@ import (
 	"holdfast/internal/feature/recovery/objstore"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
-	"holdfast/internal/testkit/virtualtime"
 )
 
 // Revisions that are too large for a segment are restored like others, in whatever order they change their keys, and
 // also if they have waited in the spool.
 func TestLargeRevisions(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		_, seats := nodetest.StartCluster(t, 1, slowTicks)
 		disk, random := vfs.NewMem(), rand.New(rand.NewPCG(3, 4))
 		objects := &unreliable{Store: objstore.Directory(disk, "a")}

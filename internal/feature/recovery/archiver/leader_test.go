@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -18,7 +19,6 @@ import (
 	"holdfast/internal/lib/crypt/crypttest"
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
-	"holdfast/internal/testkit/virtualtime"
 )
 
 // several is the Integrity of one of several members that agree.
@@ -38,7 +38,7 @@ func TestLeaderChangesWhileAway(t *testing.T) {
 		ring   *crypt.Keyring
 	}{{true, 4, nil}, {false, 12, nil}, {true, 12, nil}, {true, 3, crypttest.Keyring(t)}} {
 		t.Run(fmt.Sprintf("killed=%v minute=%d encrypted=%v", c.killed, c.minute, c.ring != nil), func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) { changeLeader(t, c.killed, c.minute, c.ring) })
+			synctest.Test(t, func(t *testing.T) { changeLeader(t, c.killed, c.minute, c.ring) })
 		})
 	}
 }
@@ -140,7 +140,7 @@ func (r *readOnly) Put(ctx context.Context, name string, content []byte) error {
 
 // Followers report an archive that they cannot write or have not mounted, although the leader writes it.
 func TestFollowersCheckTheirAccess(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		_, seats := nodetest.StartCluster(t, 3, defaultTicks)
 		for _, s := range seats {
 			<-s.Ready()

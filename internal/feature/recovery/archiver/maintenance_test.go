@@ -6,6 +6,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -16,7 +17,6 @@ import (
 	"holdfast/internal/feature/recovery/archive"
 	"holdfast/internal/feature/recovery/objstore"
 	"holdfast/internal/lib/clock"
-	"holdfast/internal/testkit/virtualtime"
 )
 
 // defaultTicks are those of a real member. They make minutes pass more cheaply than those of nodetest.
@@ -84,7 +84,7 @@ func TestHeals(t *testing.T) {
 		"empty newest, idle": {archive.Segment, empty, true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				_, seats := nodetest.StartCluster(t, 1, slowTicks)
 				disk, ctx := vfs.NewMem(), context.Background()
 				place := &noBases{Store: objstore.Directory(disk, "a")}
@@ -132,7 +132,7 @@ func TestHeals(t *testing.T) {
 
 // An empty file in a timeline of long ago stops nothing.
 func TestDeadLineIsDamaged(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		_, seats := nodetest.StartCluster(t, 1, defaultTicks)
 		disk, ctx := vfs.NewMem(), context.Background()
 		dead := archive.Timeline{ObjectStore: objstore.Directory(disk, "a"), Folder: archive.TimelineFolder(1)}
@@ -151,7 +151,7 @@ func TestIdleBases(t *testing.T) {
 	if testing.Short() {
 		t.Skip("a long test")
 	}
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		_, seats := nodetest.StartCluster(t, 1, slowTicks)
 		clock := &jumping{Clock: clock.System()}
 		r := begin(t, seats[0], vfs.NewMem(), func(c *Config) { c.Clock = clock })
@@ -180,7 +180,7 @@ func (j *jumping) Wall() time.Time { return j.Clock.Wall().Add(time.Duration(j.a
 // After a gap, maintenance may look at the archive before the writer's next segment is there. The files that it sees are
 // complete then, but the last state still needs a base backup.
 func TestBaseFollowsGap(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		_, seats := nodetest.StartCluster(t, 1, defaultTicks)
 		disk := vfs.NewMem()
 		store := &unreliable{Store: objstore.Directory(disk, "a")}

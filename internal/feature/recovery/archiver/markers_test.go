@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -15,7 +16,6 @@ import (
 	"holdfast/internal/cluster/node/nodetest"
 	"holdfast/internal/feature/recovery/archive"
 	"holdfast/internal/feature/recovery/objstore"
-	"holdfast/internal/testkit/virtualtime"
 )
 
 // versioned is a bucket with versioning. It keeps what is removed, and counts the delete markers that lists step over.
@@ -60,7 +60,7 @@ func (v *versioned) takeStepped() (markers int) {
 // However long a timeline is, the leader, a follower and a restore step over the delete markers of a few hourly
 // segments. A restore still finds the older segments when it needs them, and they still expire.
 func TestDeleteMarkers(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		const fanIn, few = 2, 4 * 2 * 2 // the segments of four hourly ones
 		_, seats := nodetest.StartCluster(t, 1, slowTicks)
 		disk, ctx := vfs.NewMem(), t.Context()

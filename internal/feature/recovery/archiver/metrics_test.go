@@ -2,6 +2,7 @@ package archiver
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -9,12 +10,11 @@ import (
 
 	"holdfast/internal/cluster/node/nodetest"
 	"holdfast/internal/feature/recovery/archive"
-	"holdfast/internal/testkit/virtualtime"
 )
 
 // A member that no longer leads stops reporting a failed trial restore, because it will not see the next one.
 func TestFollowerForgetsFailedTrial(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		_, members := nodetest.StartCluster(t, 3, defaultTicks)
 		follower := members[0]
 		if follower == nodetest.Leader(t, members) {

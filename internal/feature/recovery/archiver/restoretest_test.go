@@ -5,6 +5,7 @@ import (
 	"context"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -12,7 +13,6 @@ import (
 	"holdfast/internal/cluster/node/nodetest"
 	"holdfast/internal/feature/recovery/archive"
 	"holdfast/internal/state/command"
-	"holdfast/internal/testkit/virtualtime"
 )
 
 // alter passes the newest part of a timeline with a record of a family through change, and puts the result in its place.
@@ -53,7 +53,7 @@ func TestTrial(t *testing.T) {
 	if testing.Short() {
 		t.Skip("a long test")
 	}
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		_, seats := nodetest.StartCluster(t, 1, slowTicks)
 		disk, ctx := vfs.NewMem(), context.Background()
 		r := begin(t, seats[0], disk)

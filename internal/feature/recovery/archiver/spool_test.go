@@ -20,7 +20,6 @@ import (
 	"holdfast/internal/feature/recovery/archive"
 	"holdfast/internal/feature/recovery/objstore"
 	"holdfast/internal/lib/ident"
-	"holdfast/internal/testkit/virtualtime"
 )
 
 // unreliable is an object store that can be away.
@@ -72,7 +71,7 @@ func TestSpool(t *testing.T) {
 	if testing.Short() {
 		t.Skip("a long test")
 	}
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		_, seats := nodetest.StartCluster(t, 1, slowTicks)
 		disk, own := vfs.NewMem(), vfs.NewMem()
 		store := &unreliable{Store: objstore.Directory(disk, "a")}
@@ -170,7 +169,7 @@ func TestSpoolIsFull(t *testing.T) {
 		"disk":  {func(c *Config) { c.Node = cramped{c.Node} }, "close to --min-free-bytes"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				_, seats := nodetest.StartCluster(t, 1, slowTicks)
 				disk, own := vfs.NewMem(), vfs.NewMem()
 				store := &unreliable{Store: objstore.Directory(disk, "a")}
@@ -230,7 +229,7 @@ func (o observed) Put(ctx context.Context, name string, content []byte) error {
 // The writer's last attempt may fail just before the archive returns. The file that it then adds to the spool is uploaded too,
 // although the upload of the others has begun.
 func TestFileAddedDuringDrain(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		_, seats := nodetest.StartCluster(t, 1, defaultTicks)
 		synctest.Wait() // until the member has measured its free space
 		store, spool := objstore.Directory(vfs.NewMem(), "a"), objstore.Directory(vfs.NewMem(), "spool")

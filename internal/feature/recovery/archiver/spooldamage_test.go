@@ -3,6 +3,7 @@ package archiver
 import (
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -12,12 +13,11 @@ import (
 	"holdfast/internal/feature/recovery/objstore"
 	"holdfast/internal/lib/crypt"
 	"holdfast/internal/storage/cryptfs"
-	"holdfast/internal/testkit/virtualtime"
 )
 
 // A file of an encrypted spool whose header is damaged does not keep later changes from the archive.
 func TestDamagedSpool(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		_, seats := nodetest.StartCluster(t, 1, defaultTicks)
 		disk, own := vfs.NewMem(), vfs.NewMem()
 		store, spool := &unreliable{Store: objstore.Directory(disk, "a")}, objstore.Directory(cryptfs.New(own, crypt.NewDataKey()), "spool")

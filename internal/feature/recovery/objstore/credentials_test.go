@@ -14,13 +14,12 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/minio/minio-go/v7/pkg/credentials"
-
-	"holdfast/internal/testkit/virtualtime"
 )
 
 // identities is the token service, the instance metadata and the container endpoint, on loopback. The key id of an
@@ -224,7 +223,7 @@ func TestCredentialsAreRenewed(t *testing.T) {
 
 // While their source fails, credentials sign until they end, and no longer. The source is not asked for each request.
 func TestFailedRenewal(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		away, asked, began := errors.New("away"), 0, time.Now()
 		signing := credentials.New(&renewingCredentials{fetch: func(context.Context) (aws.Credentials, error) {
 			if asked++; asked > 1 && time.Since(began) < 2*time.Hour {

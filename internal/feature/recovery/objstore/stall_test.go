@@ -10,12 +10,12 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"holdfast/internal/lib/throttle"
-	"holdfast/internal/testkit/virtualtime"
 )
 
 // slowLink carries 64 KiB a second, and nothing after left bytes.
@@ -56,7 +56,7 @@ func TestSlowBucket(t *testing.T) {
 		{all, size / 2, size}:            "no progress",
 		{all, all, maxResponseBytes + 1}: "more than 64 MiB",
 	} {
-		virtualtime.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			r, err := http.NewRequestWithContext(t.Context(), http.MethodPut, "http://bucket/x", bytes.NewReader(make([]byte, size)))
 			check(t, err)
 			answer, err := checkedTransport{server}.RoundTrip(r)
@@ -104,7 +104,7 @@ func (f *slowFile) Sync() error {
 
 // The same holds for a network file system.
 func TestSlowDirectory(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		disk := &slowDisk{FS: vfs.NewMem()}
 		b := Directory(disk, "a")
 		check(t, b.Put(t.Context(), "large", make([]byte, 30<<20)))
@@ -129,7 +129,7 @@ func (s silentServer) RoundTrip(r *http.Request) (*http.Response, error) {
 
 // Only a list that is expected to be slow may be silent for minutes, and not for ever.
 func TestSlowLists(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		for _, c := range []struct {
 			ctx     context.Context
 			silence time.Duration
