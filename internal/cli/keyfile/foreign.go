@@ -2,7 +2,6 @@ package keyfile
 
 import (
 	"cmp"
-	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -45,8 +44,8 @@ type foreignValue struct {
 func (v *foreignValue) UnmarshalJSON(text []byte) error {
 	v.present = true
 	err := json.Unmarshal(text, &v.bytes)
-	if _, corrupt := errors.AsType[base64.CorruptInputError](err); corrupt {
-		return fmt.Errorf("its value must be in base64, as etcdctl and Consul write it: %w", err)
+	if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok && wrong.Value == "string" {
+		return errors.New("its value must be in base64, as etcdctl and Consul write it")
 	}
 	return err
 }

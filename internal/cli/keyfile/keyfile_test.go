@@ -85,7 +85,7 @@ func TestKeyFileAsTyped(t *testing.T) {
 		`[{"key":"/a","value":"true"}]`:            "does not decode to text",
 		`[{"key":"a.","value":"","namespace":"x"},{"key":"b.","value":""}]`: `"default/default", and the first key from "default/x"`,
 		`[{"key":"YQ==","value":"YQ=="}]`:                                   "an entry needs",
-		`[{"key":"a","flags":0,"value":"a b"}]`:                             "illegal base64",
+		`[{"key":"a","flags":0,"value":"a b"}]`:                             "must be in base64",
 		"prefix: /\nkeys:":                                                  "line 2: expected names",
 		"prefix: /\nkeys: {}\n/a: b":                                        "line 3: the field \"/a\" is unknown",
 		"prefix: /\nkeys:\n  /a: 1\n  /a: 2":                                "line 4: the name \"/a\" is there twice",
