@@ -358,7 +358,7 @@ var messageDetails = []detail{
 	}},
 	{"message: small, until it is decompressed", func(c *client, _ *running) {
 		id := c.open(unaryCall, "grpc-encoding", "gzip")
-		c.data(id, true, squeezed(sized(8*maxMessage)))
+		c.upload(id, squeezed(sized(8*maxMessage)))
 		if got := c.finish(id).field("grpc-status"); got != "8" {
 			failf("the status is %s", got)
 		}
