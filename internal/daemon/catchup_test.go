@@ -295,13 +295,30 @@ func TestStaleMembersKeepTheirStores(t *testing.T) {
 		}
 
 		// With the space that one of them names, it catches up beside its store. The other then has its majority.
-		diskOf(stale[0]).Take(-stale[0].Node().Snapshots.Shortage().Missing)
+		c.freeNamedSpace(stale[0])
 		c.verify(stale[0])
 		c.verify(stale[1])
 		if gaveUpStore(stale[0]) || !gaveUpStore(stale[1]) {
 			t.Errorf("they have given up their stores: %v, %v", gaveUpStore(stale[0]), gaveUpStore(stale[1]))
 		}
 	})
+}
+
+// freeNamedSpace frees as much space as a member's log asks for, and returns that size. The exact shortage would not
+// always do, because the member goes on recording events on its disk.
+func (c *equalDisks) freeNamedSpace(m *membertest.Member) string {
+	var advice []string
+	c.await(m.Name+" names the missing space", func() bool {
+		log := fmt.Sprint(m.Logs.FilterMessageSnippet("abandoned a snapshot").All())
+		advice = regexp.MustCompile(`at least (.+?) more must be free`).FindStringSubmatch(log)
+		return advice != nil
+	})
+	missing, err := humanize.ParseBytes(advice[1])
+	if err != nil {
+		c.T.Fatal(err)
+	}
+	diskOf(m).Take(-int64(missing))
+	return advice[1]
 }
 
 // TestNewcomerAsksForItsReserveToo gives a joining member exactly the space that it names. It must raise no alarm.
@@ -315,21 +332,11 @@ func TestNewcomerAsksForItsReserveToo(t *testing.T) {
 		c.outrun(newcomer)
 		diskOf(newcomer).Resize(equalDiskBytes / 2)
 		newcomer.Launch()
-		var advice []string
-		c.await("the newcomer names the missing space", func() bool {
-			log := fmt.Sprint(newcomer.Logs.FilterMessageSnippet("abandoned a snapshot").All())
-			advice = regexp.MustCompile(`at least (.+?) more must be free`).FindStringSubmatch(log)
-			return advice != nil
-		})
-		missing, err := humanize.ParseBytes(advice[1])
-		if err != nil {
-			t.Fatal(err)
-		}
-		diskOf(newcomer).Take(-int64(missing))
+		advice := c.freeNamedSpace(newcomer)
 		c.verify(newcomer)
 		time.Sleep(time.Minute)
 		if v := newcomer.Node().Space.Verdict(); v.DiskFull || c.add() {
-			t.Errorf("with %s more, writes are refused, or the disk is full: %+v", advice[1], v)
+			t.Errorf("with %s more, writes are refused, or the disk is full: %+v", advice, v)
 		}
 	})
 }
