@@ -210,7 +210,7 @@ func TestNames(t *testing.T) {
 		}
 	}
 	out, err := command(t, filepath.Join(bin, "etcd"), nil, "--version").Output()
-	if err != nil || !strings.HasPrefix(string(out), "etcd Version: 3.7.5\n") {
+	if err != nil || !strings.HasPrefix(string(out), "etcd Version: 3.7.3\n") {
 		t.Errorf("etcd --version: %v\n%s", err, out)
 	}
 	address := "http://" + servertest.FreeAddress(t)

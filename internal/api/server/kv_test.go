@@ -294,7 +294,7 @@ func TestMaintenanceAndCluster(t *testing.T) {
 	}
 	now := &pb.ResponseHeader{ClusterId: uint64(fakeCluster), MemberId: uint64(fakeMember), Revision: 2, RaftTerm: 3}
 	got, err := m.Status(ctx, &pb.StatusRequest{})
-	want := &pb.StatusResponse{Header: now, Version: "3.7.5", DbSize: 4096, DbSizeInUse: 1024, Leader: uint64(fakeMember), RaftIndex: 20,
+	want := &pb.StatusResponse{Header: now, Version: "3.7.3", DbSize: 4096, DbSizeInUse: 1024, Leader: uint64(fakeMember), RaftIndex: 20,
 		RaftTerm: 3, RaftAppliedIndex: 19, StorageVersion: "3.7.0", DbSizeQuota: 2147483648, DowngradeInfo: &pb.DowngradeInfo{}}
 	if err != nil || !proto.Equal(got, want) {
 		t.Errorf("Status is %v, %v\nwant %v", got, err, want)

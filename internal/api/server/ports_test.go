@@ -76,7 +76,7 @@ func TestOnePort(t *testing.T) {
 	}
 	defer response.Body.Close()
 	body, _ := io.ReadAll(response.Body)
-	if want := `{"etcdserver":"3.7.5","etcdcluster":"3.7.0","storage":"3.7.0"}`; string(body) != want {
+	if want := `{"etcdserver":"3.7.3","etcdcluster":"3.7.0","storage":"3.7.0"}`; string(body) != want {
 		t.Errorf("/version is %s, want %s", body, want)
 	}
 }

@@ -8,7 +8,9 @@ var Version = "0.9.0"
 // some clients fail on anything else. Clients use them to decide which features the server has.
 const (
 	// EtcdVersion is the version of etcd whose API is served: Status.version and "etcdserver" of /version.
-	EtcdVersion = "3.7.5"
+	// It does not follow etcd's patch releases, because "status" exits with 1 while members report different ones. That
+	// would stop a script that waits for it during a rolling upgrade.
+	EtcdVersion = "3.7.3"
 	// ClusterVersion is the version that all members agree on: "etcdcluster" of /version.
 	ClusterVersion = "3.7.0"
 	// StorageVersion is Status.storageVersion and "storage" of /version.
