@@ -2,6 +2,7 @@ package parity
 
 import (
 	"slices"
+	"strings"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/proto"
@@ -41,6 +42,14 @@ var known = []Known{
 			}
 			r, ok := left.Messages[0].(*pb.HashKVResponse)
 			return ok && s.Empty[r.HashRevision]
+		},
+	},
+	{
+		Name:   "The patch number in Status.version",
+		Reason: "Holdfast does not follow etcd's patch releases, so that its members agree during a rolling upgrade.",
+		Excuses: func(_ *State, _ Operation, d Difference, _, _ Answer) bool {
+			minor := func(version string) string { return strings.TrimRight(version, `0123456789"`) }
+			return d.Field == "etcdserverpb.StatusResponse.version" && minor(d.Left) == minor(d.Right)
 		},
 	},
 	{
