@@ -56,6 +56,14 @@ func TestRoomForSnapshotSaveIntegration(t *testing.T) {
 		c.must(m.Ready(within(t)))
 	}
 	restart() // which flushes, so that the store takes no more room later
+	// The member now deletes its old log, which would add to the room that the next steps leave.
+	c.until("the old log is deleted", func(context.Context) error {
+		segments, err := filepath.Glob(filepath.Join(m.Dir, "log", "*.log"))
+		if len(segments) == 0 || len(segments) > 3 {
+			return errors.Join(err, fmt.Errorf("the log has %d segments", len(segments)))
+		}
+		return nil
+	})
 	saves()
 
 	c.leave(0, 3*c.reserve)
