@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 
 	"holdfast/internal/lib/shell"
@@ -24,11 +26,15 @@ type foreignEntry struct {
 	Key   string // etcdctl writes base64, and Consul text
 	Value foreignValue
 
-	ModRevision json.Number `json:"mod_revision"` // only etcdctl
-	Lease       json.Number // only etcdctl
+	// Only etcdctl writes these.
+	ModRevision    json.Number `json:"mod_revision"`
+	CreateRevision json.Number `json:"create_revision"`
+	Version, Lease json.Number
 
 	Flags                json.Number // only Consul, whose import does not need it
 	Namespace, Partition string      // only Consul
+
+	Unknown map[string]json.RawMessage `json:",embed"` // all other fields
 
 	// wasReadable says that the key may have been a name, such as /app/key, which is valid base64 by chance.
 	wasReadable bool
@@ -66,6 +72,8 @@ func parseForeign(text []byte, more bool) (*File, error) {
 	}
 	var prefix, space string
 	var entries, leased, flagged, ambiguous, readable int
+	var ofEtcdctl bool    // etcdctl has written one of the entries
+	var firstUnmarked int // the line of the first unmarked entry
 	for ; r.More(); entries++ {
 		e, err := r.foreignEntry()
 		if entries == 0 {
@@ -89,6 +97,14 @@ func parseForeign(text []byte, more bool) (*File, error) {
 		}
 		if e.isUnmarked() && isBase64OfText(e.Key) {
 			ambiguous++
+		}
+		if e.isUnmarked() && firstUnmarked == 0 {
+			firstUnmarked = r.line()
+		}
+		if ofEtcdctl = ofEtcdctl || e.ModRevision != ""; ofEtcdctl && firstUnmarked > 0 {
+			// The key of an unmarked entry is read as text, but whoever edits a dump of etcdctl may mean base64.
+			return nil, fmt.Errorf(`line %d: an entry lacks "mod_revision", which others have: `+
+				`add "mod_revision": 1, and write its key in base64`, firstUnmarked)
 		}
 		if e.wasReadable {
 			readable++
@@ -143,6 +159,9 @@ func (r *jsonReader) foreignEntry() (e foreignEntry, err error) {
 	case isWrongType:
 		err = fmt.Errorf("a JSON %s has no place in an entry of etcdctl or Consul", wrong.Value)
 	case err != nil:
+	case !e.Value.present && len(e.Unknown) > 0: // etcdctl leaves out an empty value, but here it may be misspelt
+		err = fmt.Errorf(`an entry with the unknown field %q needs "value": correct that name, or add "value": ""`,
+			slices.Min(slices.Collect(maps.Keys(e.Unknown))))
 	case e.ModRevision != "":
 		written := e.Key
 		if e.Key, err = decodeBase64(written); err != nil {
