@@ -98,6 +98,18 @@ func protectionsInLaterDocument(keys map[string]value, path string) (lost []lost
 	return lost
 }
 
+// protectionsInUnreadableText returns the protections that a file mentions, if a mistake hides the keys of its later
+// documents.
+func protectionsInUnreadableText(text, path string) (lost []lostProtection) {
+	for _, name := range slices.Sorted(maps.Keys(protections)) {
+		if strings.Contains(text, name) {
+			lost = append(lost, lostProtection{name, fmt.Sprintf("the file %s mentions it, but only its first "+
+				"document counts, and a later one cannot be read: remove the --- between them", path)})
+		}
+	}
+	return lost
+}
+
 // overriddenProtections returns the protections among the flags and variables that the file at path overrides.
 func overriddenProtections(values map[string]rawValue, path string) (lost []lostProtection) {
 	for _, name := range slices.Sorted(maps.Keys(protections)) {

@@ -25,7 +25,11 @@ func TestCheckFounding(t *testing.T) {
 		{"", "", "secret-file: s\nsecret_file: s\ncolour: red", ""},
 		{"", "", "---\nname: a\n---\nsecret-file: s", "line 4 of the file f is ignored"},
 		{"", "", "name: a\n---\n- b\n---\nencryption-key: k", "without --encryption-key"},
-		{"", "", "secret-file: s\n---\nsecret-file: other\n---\nrecovery-key:\n---\n---\n[", ""},
+		{"", "", "secret-file: s\n---\nsecret-file: other\n---\nrecovery-key:\n---\n---\n", ""},
+		{"", "", "name: a\n---\nname: b\nname: c\nencryption-key: k", "without --encryption-key"},
+		{"", "", "name: a\n---\nsecret-file: s\nname b", "a later one cannot be read"},
+		{"", "", "name: a\n---\n[\n---\nsecret-file: s", "a later one cannot be read"},
+		{"", "", "secret-file: s\n---\n[", ""},
 		{"--secret-file= --name=b", "ETCD_KEY_FILE=k", "name: a", ""},
 
 		{"", "HOLDFAST_ENCRYPTION_KEY_FILE=k", "", "rename it to HOLDFAST_ENCRYPTION_KEY,"},
