@@ -20,4 +20,12 @@ func TestVerifyThroughProxy(t *testing.T) {
 	if r := servertest.Run(t, "", "verify", "--endpoints="+a.Endpoint(), "--against="+proxy); r.Code != 1 || !strings.Contains(r.Stdout+r.Stderr, "do not hold the same") {
 		t.Errorf("verify says %+v", r)
 	}
+
+	// A cluster always equals itself, so that comparison must not succeed.
+	for _, sides := range [][2]string{{b.Endpoint(), proxy}, {proxy, b.Endpoint()}} {
+		r := servertest.Run(t, "", "verify", "--endpoints="+sides[0], "--against="+sides[1])
+		if r.Code != 128 || !strings.Contains(r.Stderr, "may reach the same cluster through a proxy") {
+			t.Errorf("verify of %v says %+v", sides, r)
+		}
+	}
 }

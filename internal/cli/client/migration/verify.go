@@ -6,9 +6,9 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/spf13/cobra"
+	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -111,6 +111,7 @@ type comparedCluster struct {
 	name      string
 	client    *clientv3.Client
 	connector *connect.Connector
+	header    *etcdserverpb.ResponseHeader // of the first read
 	keys      int64
 	outdated  bool // it has failed back to an etcd, and serves only serializable reads
 }
@@ -145,7 +146,7 @@ func (v *verification) run(ctx context.Context, rev int64) error {
 		if err != nil {
 			return s.wrapError("read the latest revision", err)
 		}
-		r.Latest[i] = answer.Header.Revision
+		s.header, r.Latest[i] = answer.Header, answer.Header.Revision
 		r.Revision = min(r.Latest[0], r.Latest[i])
 	}
 	if err := v.checkDistinct(ctx); err != nil {
@@ -179,28 +180,6 @@ func (v *verification) run(ctx context.Context, rev int64) error {
 	}
 	r.Equal = r.Total == 0
 	return err
-}
-
-// checkDistinct fails if both sides reach one cluster, which is always equal to itself. The cluster id alone cannot tell,
-// because all clusters with default settings share one. So the term and the members with their URLs count too.
-func (v *verification) checkDistinct(ctx context.Context) error {
-	identities := [2]string{"here", "there"}
-	for i, s := range v.sides {
-		asked, cancel := context.WithTimeout(ctx, s.connector.Timeout)
-		list, err := s.client.MemberList(asked, clientv3.WithSerializable())
-		cancel()
-		if err != nil {
-			return s.wrapError("list the members", err)
-		}
-		if list.Header != nil { // a gRPC proxy lists itself, and does not say which cluster is behind it
-			identities[i] = fmt.Sprint(list.Header.ClusterId, list.Header.RaftTerm, list.Members)
-		}
-	}
-	here, there := v.sides[0].client.Endpoints(), v.sides[1].client.Endpoints()
-	if identities[0] == identities[1] || slices.ContainsFunc(here, func(e string) bool { return slices.Contains(there, e) }) {
-		return cmdline.BadArguments("nothing was compared, because the endpoints %q and --against %q reach the same cluster", here, there)
-	}
-	return nil
 }
 
 // sameHash reports whether both sides have the same hash of all keys. If they were compacted at different revisions, it
