@@ -1,12 +1,12 @@
 package keyfile
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/json"
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
-	"maps"
-	"slices"
 	"strings"
 
 	"holdfast/internal/lib/shell"
@@ -21,7 +21,8 @@ type rangeResponse struct {
 	More   bool
 }
 
-// foreignEntry is one key in the output of "etcdctl get -w json" or "consul kv export".
+// foreignEntry is one key in the output of "etcdctl get -w json" or "consul kv export". It lists all their fields,
+// so that a misspelt one is refused: an absent value or lease has a meaning.
 type foreignEntry struct {
 	Key   string // etcdctl writes base64, and Consul text
 	Value foreignValue
@@ -34,7 +35,9 @@ type foreignEntry struct {
 	Flags                json.Number // only Consul, whose import does not need it
 	Namespace, Partition string      // only Consul
 
-	Unknown map[string]json.RawMessage `json:",embed"` // all other fields
+	// Only Consul's HTTP API writes these.
+	CreateIndex, ModifyIndex, LockIndex json.Number
+	Session                             string
 
 	// wasReadable says that the key may have been a name, such as /app/key, which is valid base64 by chance.
 	wasReadable bool
@@ -66,7 +69,12 @@ func (e *foreignEntry) space() string {
 
 // parseForeign reads the first list of a valid JSON text, one entry at a time. more says that the list is incomplete.
 func parseForeign(text []byte, more bool) (*File, error) {
+	// Unlike the reader below, this decoder refuses a field that is there twice.
+	if wrong, ok := errors.AsType[*jsontext.SyntacticError](jsontext.NewDecoder(bytes.NewBuffer(text)).SkipValue()); ok {
+		return nil, fmt.Errorf("line %d: %w: %q", lineAt(text, wrong.ByteOffset), wrong.Err, wrong.JSONPointer.LastToken())
+	}
 	f, r := &File{Values: map[string]string{}, Foreign: true, MayBeKeysOnly: true}, newJSONReader(text)
+	r.DisallowUnknownFields()
 	for token, err := r.Token(); err == nil && token != json.Delim('['); {
 		token, err = r.Token()
 	}
@@ -159,9 +167,6 @@ func (r *jsonReader) foreignEntry() (e foreignEntry, err error) {
 	case isWrongType:
 		err = fmt.Errorf("a JSON %s has no place in an entry of etcdctl or Consul", wrong.Value)
 	case err != nil:
-	case !e.Value.present && len(e.Unknown) > 0: // etcdctl leaves out an empty value, but here it may be misspelt
-		err = fmt.Errorf(`an entry with the unknown field %q needs "value": correct that name, or add "value": ""`,
-			slices.Min(slices.Collect(maps.Keys(e.Unknown))))
 	case e.ModRevision != "":
 		written := e.Key
 		if e.Key, err = decodeBase64(written); err != nil {

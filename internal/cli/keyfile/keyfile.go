@@ -104,7 +104,7 @@ func Parse(text []byte) (*File, error) {
 	if start := bytes.TrimSpace(text); len(start) > 0 && (start[0] == '{' || start[0] == '[') {
 		var response rangeResponse
 		if syntax, ok := errors.AsType[*json.SyntaxError](json.Unmarshal(text, &response)); ok {
-			return nil, fmt.Errorf("line %d: %w", 1+bytes.Count(text[:syntax.Offset], []byte("\n")), syntax)
+			return nil, fmt.Errorf("line %d: %w", lineAt(text, syntax.Offset), syntax)
 		}
 		if start[0] == '[' || response.Header != nil {
 			return parseForeign(text, response.More)
@@ -127,6 +127,8 @@ func Parse(text []byte) (*File, error) {
 	}
 	return fileOf(root)
 }
+
+func lineAt(text []byte, offset int64) int { return 1 + bytes.Count(text[:offset], []byte("\n")) }
 
 // fileOf checks a parsed document, and returns its content.
 func fileOf(root *yaml.Node) (*File, error) {

@@ -81,7 +81,7 @@ func TestKeyFileAsTyped(t *testing.T) {
 		`{"header":{},"count":3}`:                  "no keys",
 		`[]`:                                       "no keys",
 		`[1]`:                                      "a JSON number has no place",
-		`[{"key":"/a","val":"x"}]`:                 `needs "value"`,
+		`[{"key":"/a"}]`:                           `needs "value"`,
 		`[{"key":"/a","value":"true"}]`:            "does not decode to text",
 		`[{"key":"a.","value":"","namespace":"x"},{"key":"b.","value":""}]`: `"default/default", and the first key from "default/x"`,
 		`[{"key":"YQ==","value":"YQ=="}]`:                                   "an entry needs",
