@@ -86,25 +86,23 @@ func misspeltKeys(unknown []string, path string) (lost []lostProtection) {
 	return lost
 }
 
-// protectionsInLaterDocument returns the protections among the keys of a document that is not the first of its file.
-// Joining two files that each begin with --- gives such a document.
-func protectionsInLaterDocument(keys map[string]value, path string) (lost []lostProtection) {
-	for _, name := range slices.Sorted(maps.Keys(protections)) {
-		if v := keys[name]; !v.isEmpty() {
-			lost = append(lost, lostProtection{name, fmt.Sprintf("line %d of the file %s is ignored, because only "+
-				"its first document counts: remove the --- before that line", v.line, path)})
-		}
-	}
-	return lost
-}
-
-// protectionsInUnreadableText returns the protections that a file mentions, if a mistake hides the keys of its later
-// documents.
-func protectionsInUnreadableText(text, path string) (lost []lostProtection) {
-	for _, name := range slices.Sorted(maps.Keys(protections)) {
-		if strings.Contains(text, name) {
-			lost = append(lost, lostProtection{name, fmt.Sprintf("the file %s mentions it, but only its first "+
-				"document counts, and a later one cannot be read: remove the --- between them", path)})
+// protectionsInLaterDocuments returns the protections that a file mentions after its first YAML document, which begins
+// in firstLine. Joining two files that each begin with --- gives such a file. Nothing checks those documents, so they
+// can have any mistake, and are searched as text.
+func protectionsInLaterDocuments(text string, firstLine int, path string) (lost []lostProtection) {
+	normal := strings.NewReplacer("\r\n", "\n", "\r", "\n", "_", "-").Replace(strings.ToLower(text))
+	lines := strings.Split(normal, "\n")
+	for _, setting := range slices.Sorted(maps.Keys(protections)) {
+		ignored := false
+		for i := firstLine; i < len(lines); i++ {
+			line, _, _ := strings.Cut(" "+lines[i], " #")
+			ignored = ignored || strings.HasPrefix(lines[i], "---") || strings.HasPrefix(lines[i], "...")
+			mentions := func(word string) bool { return strings.Contains(line, word) }
+			if ignored && slices.ContainsFunc(protections[setting], mentions) {
+				lost = append(lost, lostProtection{setting, fmt.Sprintf("line %d of the file %s is ignored, because "+
+					"only its first document counts: remove the --- before that line", i+1, path)})
+				break
+			}
 		}
 	}
 	return lost

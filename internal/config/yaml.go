@@ -74,18 +74,9 @@ func (c *Config) readDocument(path, text string) (keys map[string]value, warning
 	if len(top.keys) == 0 {
 		warnings = append(warnings, nothingSet(path))
 	}
-	if err = decoder.Decode(&document); !errors.Is(err, io.EOF) {
+	if err := decoder.Decode(new(yaml.Node)); !errors.Is(err, io.EOF) {
 		warnings = append(warnings, Warning(fmt.Sprintf("The configuration file %s has several documents, with --- between them; only the first one counts.", path)))
-	}
-	for err == nil {
-		var ignored value
-		if ignored, err = r.value(document.Content[0], 0); err == nil {
-			c.lost = append(c.lost, protectionsInLaterDocument(ignored.keys, path)...)
-			err = decoder.Decode(&document)
-		}
-	}
-	if !errors.Is(err, io.EOF) { // a mistake in a later document is no error, because that document does not count
-		c.lost = append(c.lost, protectionsInUnreadableText(text, path)...)
+		c.lost = append(c.lost, protectionsInLaterDocuments(text, document.Line, path)...)
 	}
 	return top.keys, warnings, nil
 }
