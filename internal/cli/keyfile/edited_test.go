@@ -20,8 +20,9 @@ func TestEditedDump(t *testing.T) {
 		{[]byte(`[{"key":"a","flags":0,"value":"MQ=="},{"key":"b","flags":0,"val":"Mg=="}]`), `unknown field "val"`},
 		{dump(first, `{"key":"L2I=","value":"Mg=="}`), `line 2: an entry lacks "mod_revision"`},
 		{dump(first, `{"key":"L2I=","mod_revision":3,"value":"Mg==","leese":7}`), `unknown field "leese"`},
-		{dump(first, `{"key":"L2I=","mod_revision":3,"value":"Mg==","value":""}`), `line 2: duplicate object member name: "value"`},
-		{[]byte(`{"header":{},"kvs":[` + first + `],"kvs":[]}`), `duplicate object member name: "kvs"`},
+		{dump(first, `{"key":"L2I=","mod_revision":3,"value":"Mg==","value":""}`), `duplicate`},
+		{dump(first, `{"key":"L2I=","mod_revision":3,"value":"Mg==","Value":""}`), `duplicate`},
+		{[]byte(`{"header":{},"kvs":[` + first + `],"kvs":[]}`), `duplicate`},
 		{dump(`{"key":"L2I=","value":"Mg=="}`, first), `line 1: an entry lacks "mod_revision"`},
 	} {
 		if f, err := Parse(test.text); err == nil || !strings.Contains(err.Error(), test.says) {

@@ -5,8 +5,10 @@ import (
 	"cmp"
 	"encoding/json"
 	"encoding/json/jsontext"
+	jsonv2 "encoding/json/v2"
 	"errors"
 	"fmt"
+	"io"
 	"strings"
 
 	"holdfast/internal/lib/shell"
@@ -69,21 +71,17 @@ func (e *foreignEntry) space() string {
 
 // parseForeign reads the first list of a valid JSON text, one entry at a time. more says that the list is incomplete.
 func parseForeign(text []byte, more bool) (*File, error) {
-	// Unlike the reader below, this decoder refuses a field that is there twice.
-	if wrong, ok := errors.AsType[*jsontext.SyntacticError](jsontext.NewDecoder(bytes.NewBuffer(text)).SkipValue()); ok {
-		return nil, fmt.Errorf("line %d: %w: %q", lineAt(text, wrong.ByteOffset), wrong.Err, wrong.JSONPointer.LastToken())
-	}
-	f, r := &File{Values: map[string]string{}, Foreign: true, MayBeKeysOnly: true}, newJSONReader(text)
-	r.DisallowUnknownFields()
-	for token, err := r.Token(); err == nil && token != json.Delim('['); {
-		token, err = r.Token()
+	f := &File{Values: map[string]string{}, Foreign: true, MayBeKeysOnly: true}
+	r := jsontext.NewDecoder(&boundedReader{text: bytes.NewReader(text)})
+	for token, err := r.ReadToken(); err == nil && token.Kind() != '['; {
+		token, err = r.ReadToken()
 	}
 	var prefix, space string
 	var entries, leased, flagged, ambiguous, readable int
-	var ofEtcdctl bool    // etcdctl has written one of the entries
-	var firstUnmarked int // the line of the first unmarked entry
-	for ; r.More(); entries++ {
-		e, err := r.foreignEntry()
+	var ofEtcdctl bool      // etcdctl has written one of the entries
+	var firstUnmarked int64 // where the first unmarked entry ends
+	for ; r.PeekKind() != ']' && r.PeekKind() != 0; entries++ {
+		e, err := readForeignEntry(r)
 		if entries == 0 {
 			prefix, space = e.Key, e.space()
 		}
@@ -98,7 +96,7 @@ func parseForeign(text []byte, more bool) (*File, error) {
 			err = f.set(e.Key, string(e.Value.bytes))
 		}
 		if err != nil {
-			return nil, fmt.Errorf("line %d: the key %q: %w", r.line(), e.Key, err)
+			return nil, fmt.Errorf("line %d: the key %q: %w", lineAt(text, r.InputOffset()), e.Key, err)
 		}
 		if cmp.Or(e.Flags, "0") != "0" {
 			flagged++
@@ -107,12 +105,12 @@ func parseForeign(text []byte, more bool) (*File, error) {
 			ambiguous++
 		}
 		if e.isUnmarked() && firstUnmarked == 0 {
-			firstUnmarked = r.line()
+			firstUnmarked = r.InputOffset()
 		}
 		if ofEtcdctl = ofEtcdctl || e.ModRevision != ""; ofEtcdctl && firstUnmarked > 0 {
 			// The key of an unmarked entry is read as text, but whoever edits a dump of etcdctl may mean base64.
 			return nil, fmt.Errorf(`line %d: an entry lacks "mod_revision", which others have: `+
-				`add "mod_revision": 1, and write its key in base64`, firstUnmarked)
+				`add "mod_revision": 1, and write its key in base64`, lineAt(text, firstUnmarked))
 		}
 		if e.wasReadable {
 			readable++
@@ -122,8 +120,13 @@ func parseForeign(text []byte, more bool) (*File, error) {
 		}
 		f.MayBeKeysOnly = f.MayBeKeysOnly && e.ModRevision != "" && !e.Value.present
 	}
-	if _, err := r.Token(); err != nil && entries > 0 { // More does not report a failed read
-		return nil, err
+	// The rest can repeat a field, such as the list. This also reports a read that has failed in PeekKind.
+	var err error
+	for err == nil {
+		_, err = r.ReadToken()
+	}
+	if !errors.Is(err, io.EOF) {
+		return nil, fmt.Errorf("line %d: %w", lineAt(text, r.InputOffset()), err)
 	}
 	switch entries {
 	case 0:
@@ -160,9 +163,13 @@ func isBase64OfText(text string) bool {
 	return err == nil && IsText(decoded)
 }
 
-// foreignEntry reads the next entry, and decodes its key.
-func (r *jsonReader) foreignEntry() (e foreignEntry, err error) {
-	err = r.Decode(&e)
+// strictFields takes the name of a field in any case, as Consul's formats need, but only a known one, and only once.
+var strictFields = jsonv2.JoinOptions(json.DefaultOptionsV1(),
+	jsonv2.RejectUnknownMembers(true), jsontext.AllowDuplicateNames(false))
+
+// readForeignEntry reads the next entry, and decodes its key.
+func readForeignEntry(r *jsontext.Decoder) (e foreignEntry, err error) {
+	err = jsonv2.UnmarshalDecode(r, &e, strictFields)
 	switch wrong, isWrongType := errors.AsType[*json.UnmarshalTypeError](err); {
 	case isWrongType:
 		err = fmt.Errorf("a JSON %s has no place in an entry of etcdctl or Consul", wrong.Value)
