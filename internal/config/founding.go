@@ -95,10 +95,11 @@ func protectionsInLaterDocuments(text string, firstLine int, path string) (lost 
 	for _, setting := range slices.Sorted(maps.Keys(protections)) {
 		ignored := false
 		for i := firstLine; i < len(lines); i++ {
-			line, _, _ := strings.Cut(" "+lines[i], " #")
-			ignored = ignored || strings.HasPrefix(lines[i], "---") || strings.HasPrefix(lines[i], "...")
+			line := lines[i]
+			ignored = ignored || strings.HasPrefix(line, "---") || strings.HasPrefix(line, "...")
+			isComment := strings.HasPrefix(strings.TrimSpace(line), "#")
 			mentions := func(word string) bool { return strings.Contains(line, word) }
-			if ignored && slices.ContainsFunc(protections[setting], mentions) {
+			if ignored && !isComment && slices.ContainsFunc(protections[setting], mentions) {
 				lost = append(lost, lostProtection{setting, fmt.Sprintf("line %d of the file %s is ignored, because "+
 					"only its first document counts: remove the --- before that line", i+1, path)})
 				break

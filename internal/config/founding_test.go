@@ -33,7 +33,8 @@ func TestCheckFounding(t *testing.T) {
 		{"", "", "name: a\r\n---\r\n--encryption-key=k", "line 3 of the file f is ignored"},
 		{"", "", "name: a\n---\nsecurity:\n  - secret-file: s", "line 4 of the file f is ignored"},
 		{"", "", "---\n---\nsecret-file: s", "line 3 of the file f is ignored"},
-		{"", "", "# a\n---\nsecret-file:\ndata-dir: /run/secrets\n---\nname: b # no secret", ""},
+		{"", "", "# a\n---\nsecret-file:\ndata-dir: /run/secrets\n---\nname: b\n  # no secret", ""},
+		{"", "", "name: a\n---\n{name: 'x #y', secret-file: s}", "line 3 of the file f is ignored"},
 		{"--secret-file= --name=b", "ETCD_KEY_FILE=k", "name: a", ""},
 
 		{"", "HOLDFAST_ENCRYPTION_KEY_FILE=k", "", "rename it to HOLDFAST_ENCRYPTION_KEY,"},
