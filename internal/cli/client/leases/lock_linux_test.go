@@ -328,9 +328,18 @@ func TestFailoverStopsNothingIntegration(t *testing.T) {
 			s.check(s.cluster.Members[0].Start())
 			s.check(s.cluster.Members[0].Ready(servertest.Within(s.t)))
 			s.check(s.cluster.LeaderFirst(servertest.Within(s.t)))
-			s.signal(syscall.SIGSTOP, s.cluster.Members[0])
+			hung := s.cluster.Members[0]
+			s.signal(syscall.SIGSTOP, hung)
 			s.outlive(15)
-			s.signal(syscall.SIGCONT, s.cluster.Members[0])
+			if s.isEtcd {
+				// A leader of etcd before 3.4.31 that wakes can revoke the leases that its successor has renewed
+				// (etcd's issue 15247). No client can prevent that, so this one never wakes.
+				hung.Kill()
+				return
+			}
+			// By the clock of the old leader, every lease has expired. It must revoke none.
+			s.signal(syscall.SIGCONT, hung)
+			must(hung.Put(servertest.Within(s.t), "/other", ""))
 		})
 	})
 }
