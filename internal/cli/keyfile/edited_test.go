@@ -41,3 +41,38 @@ func TestEditedDump(t *testing.T) {
 		t.Errorf("an answer of Consul's API without its null: got %+v, %v", f, err)
 	}
 }
+
+// No key of a dump is left out because it stands beside the list.
+func TestFieldsAroundTheList(t *testing.T) {
+	lists := strings.NewReplacer("A", `[{"key":"L2E=","mod_revision":2,"value":"MQ=="}]`,
+		"B", `[{"key":"L2I=","mod_revision":3,"value":"Mg=="}]`)
+	for text, says := range map[string]string{
+		`{"header":{},"kvs":A,"Kvs":B}`:                     `"Kvs" has a second list`,
+		`{"header":{},"prev_kvs":A,"count":2,"kvs":B}`:      `"kvs" has a second list`,
+		`{"header":{},"kvs":A,"more":B}`:                    `"more" has a second list`,
+		`{"header":{"revision":2,"kvs":B},"kvs":A}`:         `"header" has a second list`,
+		`{"header":{},"kvs":A,"kvs2":B}`:                    `unknown field "kvs2"`,
+		`{"header":{},"old":{"kvs":B},"kvs":A}`:             `unknown field "old"`,
+		`{"header":{},"kvs":A,"key":"L2I=","value":"Mg=="}`: `unknown field "key"`,
+		`{"header":{},"kvs":A,"keys":{"/b":"2"}}`:           `unknown field "keys"`,
+		`{"header":{},"kvs":A,"prev_kvs":{"key":"L2I="}}`:   `"prev_kvs" must be a list`,
+		`{"header":{},"header":{},"kvs":A}`:                 `duplicate object member name "header"`,
+		`{"header":{},"kvs":null}`:                          `no keys`,
+	} {
+		if f, err := Parse([]byte(lists.Replace(text))); err == nil || !strings.Contains(err.Error(), says) {
+			t.Errorf("%s: got %+v, %v", text, f, err)
+		}
+	}
+	for _, text := range []string{
+		`{"header":{"revision":2},"kvs":A,"more":false,"count":1}`,
+		`{"count":"1","header":{"revision":"2"},"kvs":A}`, // sorted, with the numbers of the gateway
+		`{"Header":{},"Kvs":A,"More":false,"Count":1}`,
+		`{"header":{},"deleted":1,"prev_kvs":A}`,
+		`{"header":{},"deleted":"1","prevKvs":A}`,
+	} {
+		f, err := Parse([]byte(lists.Replace(text)))
+		if err != nil || !maps.Equal(f.Values, map[string]string{"/a": "1"}) {
+			t.Errorf("%s: got %+v, %v", text, f, err)
+		}
+	}
+}

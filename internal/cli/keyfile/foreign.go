@@ -8,7 +8,6 @@ import (
 	jsonv2 "encoding/json/v2"
 	"errors"
 	"fmt"
-	"io"
 	"strings"
 
 	"holdfast/internal/lib/shell"
@@ -17,11 +16,7 @@ import (
 // loadAsWritten is the advice for a dump of etcdctl that somebody has made readable.
 const loadAsWritten = "load the file as etcdctl wrote it, with keys and values in base64"
 
-// rangeResponse is the output of "etcdctl get -w json" without its list of keys.
-type rangeResponse struct {
-	Header *struct{}
-	More   bool
-}
+var errNoKeys = errors.New("it has no keys: check the prefix, and write it again without --count-only")
 
 // foreignEntry is one key in the output of "etcdctl get -w json" or "consul kv export". It lists all their fields,
 // so that a misspelt one is refused: an absent value or lease has a meaning.
@@ -69,12 +64,15 @@ func (e *foreignEntry) space() string {
 	return cmp.Or(e.Partition, "default") + "/" + cmp.Or(e.Namespace, "default")
 }
 
-// parseForeign reads the first list of a valid JSON text, one entry at a time. more says that the list is incomplete.
+// parseForeign reads the list of keys in a valid JSON text, one entry at a time. more says that it is incomplete.
 func parseForeign(text []byte, more bool) (*File, error) {
 	f := &File{Values: map[string]string{}, Foreign: true, MayBeKeysOnly: true}
 	r := jsontext.NewDecoder(&boundedReader{text: bytes.NewReader(text)})
-	for token, err := r.ReadToken(); err == nil && token.Kind() != '['; {
-		token, err = r.ReadToken()
+	switch found, err := enterList(r); {
+	case err != nil:
+		return nil, fmt.Errorf("line %d: %w", lineAt(text, r.InputOffset()), err)
+	case !found:
+		return nil, errNoKeys
 	}
 	var prefix, space string
 	var entries, leased, flagged, ambiguous, readable int
@@ -120,17 +118,12 @@ func parseForeign(text []byte, more bool) (*File, error) {
 		}
 		f.MayBeKeysOnly = f.MayBeKeysOnly && e.ModRevision != "" && !e.Value.present
 	}
-	// The rest can repeat a field, such as the list. This also reports a read that has failed in PeekKind.
-	var err error
-	for err == nil {
-		_, err = r.ReadToken()
-	}
-	if !errors.Is(err, io.EOF) {
+	if err := leaveList(r); err != nil {
 		return nil, fmt.Errorf("line %d: %w", lineAt(text, r.InputOffset()), err)
 	}
 	switch entries {
 	case 0:
-		return nil, errors.New("it has no keys: check the prefix, and write it again without --count-only")
+		return nil, errNoKeys
 	case ambiguous:
 		return nil, errors.New(`its keys may be base64 or text: an entry needs "mod_revision" as etcdctl writes it, ` +
 			`or "flags" as Consul does`)
