@@ -47,10 +47,11 @@ func TestFieldsAroundTheList(t *testing.T) {
 	lists := strings.NewReplacer("A", `[{"key":"L2E=","mod_revision":2,"value":"MQ=="}]`,
 		"B", `[{"key":"L2I=","mod_revision":3,"value":"Mg=="}]`)
 	for text, says := range map[string]string{
-		`{"header":{},"kvs":A,"Kvs":B}`:                     `"Kvs" has a second list`,
-		`{"header":{},"prev_kvs":A,"count":2,"kvs":B}`:      `"kvs" has a second list`,
-		`{"header":{},"kvs":A,"more":B}`:                    `"more" has a second list`,
-		`{"header":{"revision":2,"kvs":B},"kvs":A}`:         `"header" has a second list`,
+		`{"header":{},"kvs":A,"Kvs":B}`:                     `"Kvs" is a second list`,
+		`{"header":{},"prev_kvs":A,"count":2,"kvs":B}`:      `"kvs" is a second list`,
+		`{"header":{},"kvs":A,"more":B}`:                    `no such list or object in "more"`,
+		`{"header":{},"more":{"key":"L2I="},"kvs":A}`:       `no such list or object in "more"`,
+		`{"header":{"revision":2,"kvs":B},"kvs":A}`:         `no such list or object in "header"`,
 		`{"header":{},"kvs":A,"kvs2":B}`:                    `unknown field "kvs2"`,
 		`{"header":{},"old":{"kvs":B},"kvs":A}`:             `unknown field "old"`,
 		`{"header":{},"kvs":A,"key":"L2I=","value":"Mg=="}`: `unknown field "key"`,
@@ -66,6 +67,7 @@ func TestFieldsAroundTheList(t *testing.T) {
 	for _, text := range []string{
 		`{"header":{"revision":2},"kvs":A,"more":false,"count":1}`,
 		`{"count":"1","header":{"revision":"2"},"kvs":A}`, // sorted, with the numbers of the gateway
+		`{"header":{"of_a_later_etcd":1},"kvs":A}`,
 		`{"Header":{},"Kvs":A,"More":false,"Count":1}`,
 		`{"header":{},"deleted":1,"prev_kvs":A}`,
 		`{"header":{},"deleted":"1","prevKvs":A}`,

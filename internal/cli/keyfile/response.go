@@ -37,7 +37,7 @@ func leaveList(r *jsontext.Decoder) error {
 	}
 	name, err := skipToList(r)
 	if name != "" {
-		return secondList(name)
+		return fmt.Errorf(`%q is a second list: move all entries into one list "kvs", and remove the other`, name)
 	}
 	return err
 }
@@ -68,20 +68,23 @@ func skipToList(r *jsontext.Decoder) (name string, err error) {
 	}
 }
 
-// skipField skips the value of a field in which etcd writes no list.
+// skipField skips a field that cannot hold an entry: a single value, or the header, which is an object of single
+// values. The names in the header are not checked, because a later etcd may add one.
 func skipField(r *jsontext.Decoder, name string) error {
-	for depth := r.StackDepth(); ; {
-		switch token, err := r.ReadToken(); {
+	depth := r.StackDepth()
+	deepest := depth
+	if strings.EqualFold(name, "header") {
+		deepest++
+	}
+	for {
+		switch _, err := r.ReadToken(); {
 		case err != nil:
 			return err
-		case token.Kind() == '[':
-			return secondList(name)
+		case r.StackDepth() > deepest:
+			return fmt.Errorf(`etcd writes no such list or object in %q: move any keys into the list "kvs", `+
+				`and remove that list or object`, name)
 		case r.StackDepth() == depth:
 			return nil
 		}
 	}
-}
-
-func secondList(name string) error {
-	return fmt.Errorf(`%q has a second list: move all entries into one list "kvs", and remove the other lists`, name)
 }
