@@ -23,7 +23,7 @@ func TestTinyRun(t *testing.T) {
 	in := inputs[slices.IndexFunc(inputs, func(in input) bool { return in.secure })]
 	in.keys, in.memberFlags = leastKeys, []string{"--bcrypt-cost=4"}
 	t.Run("holdfast", func(t *testing.T) {
-		costs, err := runTrial(t.Context(), p, in, false)
+		costs, err := runTrial(t.Context(), p, in, rows, false)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -38,7 +38,7 @@ func TestTinyRun(t *testing.T) {
 			t.Skip(launch.NeedsDebianEtcd)
 		}
 		in.secure = false
-		costs, err := runTrial(t.Context(), p, in, true)
+		costs, err := runTrial(t.Context(), p, in, rows, true)
 		if _, filled := costs["load"]; err != nil || filled || costs[aimBase].peak == 0 {
 			t.Fatalf("%v: %+v", err, costs)
 		}
@@ -77,6 +77,32 @@ func TestEachCommandHasARow(t *testing.T) {
 		if !covered[string(heading[1])] {
 			t.Errorf("the command %s has no row", heading[1])
 		}
+	}
+}
+
+// TestChosenRowsBringWhatTheyNeed also finds a need that names no earlier row.
+func TestChosenRowsBringWhatTheyNeed(t *testing.T) {
+	namesOf := func(pattern string) (names []string) {
+		chosen, err := chooseRows(pattern)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, r := range chosen {
+			names = append(names, r.name)
+		}
+		return names
+	}
+	if got, want := namesOf("^verify$"), []string{"load", "snapshot save", "import", "verify"}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+	for name, needed := range needs {
+		got := namesOf("^" + regexp.QuoteMeta(name) + "$")
+		if slices.ContainsFunc(needed, func(need string) bool { return !slices.Contains(got, need) }) {
+			t.Errorf("%s needs %q, and runs with %q", name, needed, got)
+		}
+	}
+	if _, err := chooseRows("no such row"); err == nil {
+		t.Error("a pattern that matches nothing is accepted")
 	}
 }
 

@@ -28,12 +28,13 @@ const sizeFactor = 10
 
 func main() {
 	names := flag.String("inputs", "small,large,awkward", "the inputs to run, with commas between them")
+	pattern := flag.String("rows", "", "a regular expression for the names of the rows to run, with those that they need")
 	scale := flag.Float64("scale", 1, "a factor for the numbers of keys")
 	etcd := flag.String("etcd", "3.7", "the version of etcd and its programs, or none")
 	holdfast := flag.String("holdfast", "", "a binary to measure instead of this checkout's")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
-	err := run(ctx, strings.Split(*names, ","), *scale, *etcd, *holdfast)
+	err := run(ctx, strings.Split(*names, ","), *pattern, *scale, *etcd, *holdfast)
 	stop()
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "commands:", err)
@@ -41,11 +42,15 @@ func main() {
 	}
 }
 
-func run(ctx context.Context, names []string, scale float64, etcdVersion, binary string) error {
+func run(ctx context.Context, names []string, pattern string, scale float64, etcdVersion, binary string) error {
 	if flag.NArg() > 0 {
 		return fmt.Errorf("%q is no flag", flag.Arg(0))
 	}
 	chosen, err := chooseInputs(names, scale)
+	if err != nil {
+		return err
+	}
+	chosenRows, err := chooseRows(pattern)
 	if err != nil {
 		return err
 	}
@@ -58,12 +63,12 @@ func run(ctx context.Context, names []string, scale float64, etcdVersion, binary
 		method += fmt.Sprint(" -scale=", scale)
 	}
 	var records *record.Run
-	if programs.etcd != "" {
+	if programs.etcd != "" && pattern == "" {
 		records = record.Begin(method, binary, programs.etcd)
 	}
 	failed := 0
 	for _, in := range chosen {
-		r, err := measureInput(ctx, programs, in)
+		r, err := measureInput(ctx, programs, in, chosenRows)
 		if err != nil {
 			return fmt.Errorf("%s: %w", in.name, err)
 		}
@@ -78,18 +83,18 @@ func run(ctx context.Context, names []string, scale float64, etcdVersion, binary
 	return nil
 }
 
-// measureInput runs all rows at both sizes, and etcd's at the larger.
-func measureInput(ctx context.Context, p programs, in input) (r report, err error) {
+// measureInput runs rows at both sizes, and etcd's at the larger.
+func measureInput(ctx context.Context, p programs, in input, chosen []row) (r report, err error) {
 	r.input = in
 	fewer := in
 	fewer.keys /= sizeFactor
-	if r.fewer, err = runTrial(ctx, p, fewer, false); err != nil {
+	if r.fewer, err = runTrial(ctx, p, fewer, chosen, false); err != nil {
 		return r, err
 	}
-	if r.full, err = runTrial(ctx, p, in, false); err != nil || p.etcd == "" {
+	if r.full, err = runTrial(ctx, p, in, chosen, false); err != nil || p.etcd == "" {
 		return r, err
 	}
-	r.etcd, err = runTrial(ctx, p, in, true)
+	r.etcd, err = runTrial(ctx, p, in, chosen, true)
 	return r, err
 }
 

@@ -15,6 +15,20 @@ import (
 
 // This file has the steps between the rows.
 
+// prepareRow does what must come before a row, and is not measured.
+func (t *trial) prepareRow(r row) (err error) {
+	switch {
+	case r.page != "" && t.browser == nil:
+		err = t.signIn()
+	case r.stopped && t.member.Running():
+		err = t.stopMember()
+	}
+	if err != nil || r.prepare == nil {
+		return err
+	}
+	return r.prepare(t)
+}
+
 // attachKeys gives the lease of the row "lease grant" as many keys as a part has.
 func (t *trial) attachKeys() error {
 	id, err := strconv.ParseInt(t.words["lease"], 16, 64)

@@ -107,10 +107,10 @@ func (r report) printAims(out io.Writer) {
 	base := r.full[aimBase]
 	for _, row := range rows {
 		aim, exists := aims[row.name]
-		if !exists {
+		c, ran := r.full[row.name]
+		if !exists || !ran || base.time == 0 {
 			continue
 		}
-		c := r.full[row.name]
 		ratio := c.time.Seconds() / base.time.Seconds()
 		fmt.Fprintf(out, "%s takes %.1f times the time of %s, and %.1f times its CPU time. The aim is %g: %s.\n",
 			row.name, ratio, aimBase, c.allCPU().Seconds()/base.allCPU().Seconds(), aim, verdict(ratio, aim))

@@ -28,6 +28,7 @@ type row struct {
 	// prepare runs before the row, and is not measured.
 	prepare func(*trial) error
 	secure  bool // it needs users
+	stopped bool // it needs the member to be stopped
 }
 
 // job says how the work of a row depends on the number of keys.
@@ -89,7 +90,7 @@ var fileRows = []row{
 	{name: "load --if-plan", line: "load second.yaml --if-plan={plan}", job: linear,
 		says: `--undo=(?P<undo>\S+) \S+ --if-plan=(?P<plan>\w+)`},
 	{name: "load --undo", line: "load --undo={undo} /svc/ --if-plan={plan}", says: `changed {keys} `, job: linear},
-	{name: "load, all differ", line: "load second.yaml", says: `changed {keys} `, job: linear, etcd: fillsEtcd},
+	{name: "load, all differ", line: "load third.yaml", says: `changed {keys} `, job: linear, etcd: fillsEtcd},
 	{name: "load of a folder", line: "load folder/current/ {part}", says: `changed {partKeys} `, job: linear},
 	{name: "compaction", line: "compaction --physical {revision}", says: `compacted`, job: linear, streams: true,
 		etcd: etcdctl},
@@ -150,7 +151,7 @@ var snapshotRows = []row{
 
 // pageRows has the requests that the console's pages make when they open. The page Live only shows new changes.
 var pageRows = []row{
-	{name: "page: overview", page: "cluster", body: `{}`, says: `"members"`, prepare: (*trial).signIn},
+	{name: "page: overview", page: "cluster", body: `{}`, says: `"members"`},
 	{name: "page: keys", page: "v3/browse/level", body: `{"prefix":"{prefix64}","delimiter":"Lw==","limit":200}`,
 		says: `"names"`},
 	{name: "page: sizes of keys", page: "v3/browse/level", says: `"names"`, job: linear,
@@ -197,9 +198,13 @@ var archiveRows = []row{
 }
 
 var stoppedRows = []row{
-	{name: "hashkv", line: "hashkv {data}", says: `\d+`, job: linear, prepare: (*trial).stopMember},
-	{name: "inspect store", line: "inspect store --check --data-dir={data}", says: `store is whole`, job: linear},
-	{name: "inspect wal", line: "inspect wal --data-dir={data}", says: `log is whole`, job: linear},
-	{name: "doctor --data-dir", line: "doctor --data-dir={data}", says: `\w`, mayWarn: true, job: linear},
-	{name: "snapshot export", line: "snapshot export {data} exported.db", says: `exported\.db`, job: linear},
+	{name: "hashkv", line: "hashkv {data}", says: `\d+`, job: linear, stopped: true},
+	{name: "inspect store", line: "inspect store --check --data-dir={data}", says: `store is whole`, job: linear,
+		stopped: true},
+	{name: "inspect wal", line: "inspect wal --data-dir={data}", says: `log is whole`, job: linear,
+		stopped: true},
+	{name: "doctor --data-dir", line: "doctor --data-dir={data}", says: `\w`, mayWarn: true, job: linear,
+		stopped: true},
+	{name: "snapshot export", line: "snapshot export {data} exported.db", says: `exported\.db`, job: linear,
+		stopped: true},
 }

@@ -9,6 +9,8 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
+	"strings"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -39,20 +41,25 @@ type trial struct {
 }
 
 // runTrial returns the cost of each row by its name.
-func runTrial(ctx context.Context, p programs, in input, atEtcd bool) (costs map[string]cost, err error) {
+func runTrial(ctx context.Context, p programs, in input, chosen []row, atEtcd bool) (costs map[string]cost, err error) {
 	t := &trial{input: in, programs: p, atEtcd: atEtcd, ctx: ctx}
 	if t.dir, err = os.MkdirTemp("", "commands"); err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, t.close()) }()
-	if err := errors.Join(in.writeFile(t.path("first.yaml"), 1), in.writeFile(t.path("second.yaml"), 2)); err != nil {
-		return nil, err
+	for version, name := range []string{"first.yaml", "second.yaml", "third.yaml"} {
+		if !slices.ContainsFunc(chosen, func(r row) bool { return strings.Contains(r.line, name) }) {
+			continue
+		}
+		if err := in.writeFile(t.path(name), byte(version+1)); err != nil {
+			return nil, err
+		}
 	}
 	if err := t.start(); err != nil {
 		return nil, err
 	}
 	costs = map[string]cost{}
-	for _, r := range rows {
+	for _, r := range chosen {
 		if r.secure && !in.secure || atEtcd && r.etcd == notAtEtcd {
 			continue
 		}
@@ -71,10 +78,8 @@ func (t *trial) runRow(ctx context.Context, r row) (cost, error) {
 	var cancel context.CancelFunc
 	t.ctx, cancel = context.WithTimeout(ctx, rowTimeout)
 	defer cancel()
-	if r.prepare != nil {
-		if err := r.prepare(t); err != nil {
-			return cost{}, err
-		}
+	if err := t.prepareRow(r); err != nil {
+		return cost{}, err
 	}
 	if t.member.Running() {
 		status, err := t.client.Get(t.ctx, "/none")
