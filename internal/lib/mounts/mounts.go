@@ -100,24 +100,40 @@ func linkTarget(point string, mounted []string) string {
 	if slices.ContainsFunc(mounted, func(other string) bool { return other != "/" && isBelow(point, other) }) {
 		return point
 	}
-	target, err := os.Readlink(point)
-	if err != nil {
-		return point
-	} else if filepath.IsAbs(target) {
-		return target
-	}
-	return filepath.Join(filepath.Dir(point), target)
+	return followOnce(point)
 }
 
-// resolve follows the links in as much of an absolute path as exists.
-func resolve(path string) string {
+// maxDanglingLinks ends the walk through links that form a loop.
+const maxDanglingLinks = 10
+
+// resolve follows the links in an absolute path. That includes those whose target does not exist, because a link to a
+// folder on a disk looks like that while the disk is not mounted.
+func resolve(path string) string { return resolveAtMost(path, maxDanglingLinks) }
+
+func resolveAtMost(path string, danglingLinks int) string {
 	if resolved, err := filepath.EvalSymlinks(path); err == nil {
 		return resolved
 	}
-	if parent := filepath.Dir(path); parent != path {
-		return filepath.Join(resolve(parent), filepath.Base(path))
+	parent := filepath.Dir(path)
+	if parent == path {
+		return path
+	}
+	path = filepath.Join(resolveAtMost(parent, danglingLinks), filepath.Base(path))
+	if target := followOnce(path); target != path && danglingLinks > 0 {
+		return resolveAtMost(target, danglingLinks-1)
 	}
 	return path
+}
+
+// followOnce returns the absolute target of a symbolic link, and any other path as it is.
+func followOnce(path string) string {
+	target, err := os.Readlink(path)
+	if err != nil {
+		return path
+	} else if filepath.IsAbs(target) {
+		return filepath.Clean(target)
+	}
+	return filepath.Join(filepath.Dir(path), target)
 }
 
 // listedPoints returns the mount points of a table in the format of fstab(5). A folder that is bound onto itself, to

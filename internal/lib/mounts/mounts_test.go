@@ -14,6 +14,14 @@ func TestMissingMount(t *testing.T) {
 	if err := errors.Join(err, os.MkdirAll(path, 0o700), os.Symlink("the share", filepath.Join(top, "link"))); err != nil {
 		t.Fatal(err)
 	}
+	// Links to what exists only while the share is mounted.
+	for link, target := range map[string]string{
+		"dangling": filepath.Join(top, "the share", "archive"), "chain": "dangling", "loop": "loop", "growing": "growing/x",
+	} {
+		if err := os.Symlink(target, filepath.Join(top, link)); err != nil {
+			t.Fatal(err)
+		}
+	}
 	table := func(text string) string {
 		file := filepath.Join(t.TempDir(), "table")
 		if err := os.WriteFile(file, []byte(strings.ReplaceAll(text, "TOP", top)), 0o600); err != nil {
@@ -57,6 +65,11 @@ func TestMissingMount(t *testing.T) {
 		"another folder":        {path, share, rootInfo + otherBound, false},
 		"bound elsewhere":       {filepath.Join(top, "view", "new"), share, rootInfo + bareAtView, true},
 		"bound from the disk":   {filepath.Join(top, "view", "new"), share, rootInfo + shareInfo + shareAtView, false},
+		"a dangling link":       {filepath.Join(top, "dangling"), share, rootInfo, true},
+		"below two such links":  {filepath.Join(top, "chain", "new"), share, rootInfo, true},
+		"a link to a new place": {filepath.Join(top, "dangling"), share, rootInfo + shareInfo, false},
+		"a loop":                {filepath.Join(top, "loop", "new"), share, rootInfo, false},
+		"a loop that grows":     {filepath.Join(top, "growing"), share, rootInfo, false},
 		"no table of mounts":    {path, share, "", false},
 	} {
 		if got := missingMount(c.path, listedPoints(table(c.wanted)), table(c.present)); (got != "") != c.missing {
