@@ -236,6 +236,21 @@ func TestPrivateStaysPrivate(t *testing.T) {
 	wantModes(map[string]fs.FileMode{"key": 0o600, "tls": 0o750, "open": 0o644, "late": 0o640})
 }
 
+// TestLastModeReturns: a key comes back with the mode that its file had last, and not with an earlier one.
+func TestLastModeReturns(t *testing.T) {
+	defer unix.Umask(unix.Umask(0o022))
+	f := newFolder(t)
+	f.update(files{"key": "1"}, true)
+	for _, c := range []struct{ current, live, want string }{
+		{"600", "600", "600"}, {"644", "644", "644"}, {"600", "640", "600"}, {"640", "640", "640"},
+	} {
+		f.sh("chmod " + c.current + " out/current/key; chmod " + c.live + " out/live/key")
+		f.update(files{"other": "1"}, true)
+		f.update(files{"key": "1"}, true)
+		f.sh(`for way in live current; do [ "$(stat -Lc %a out/$way/key)" = ` + c.want + ` ] || exit; done`)
+	}
+}
+
 // TestPrivateKeepsItsOwner: under a strict umask, giving a file away is all that an operator has to do.
 func TestPrivateKeepsItsOwner(t *testing.T) {
 	if os.Getuid() != 0 {
@@ -250,6 +265,12 @@ func TestPrivateKeepsItsOwner(t *testing.T) {
 	f.update(files{"other": "2"}, true)
 	f.update(files{"key": "3"}, true)
 	f.sh(`for way in live current; do [ "$(stat -Lc '%u %g %a' out/$way/key)" = '1234 5678 640' ]; done`)
+
+	// The former owner does not get a file again that the operator has taken back.
+	f.sh("chown --reference=out out/live/key out/current/key")
+	f.update(files{"other": "2"}, true)
+	f.update(files{"key": "4"}, true)
+	f.sh(`for way in live current; do [ "$(stat -Lc %u out/$way/key)" = 0 ] || exit; done`)
 }
 
 // TestForeignFolder: a name that looks like a version makes no folder ours (D3).

@@ -60,9 +60,30 @@ func modelOf(name string) string {
 	return path.Join(modelsDir, fmt.Sprintf("%x", sha256.Sum256([]byte(name))))
 }
 
-// keepModels makes a model of all that is private in the folder "from", and that the new version "to" lacks. So a
-// secret that is deleted and put again does not come back readable (D5).
-func (d *Dir) keepModels(from, to string) error {
+// keepModels makes a model of all that is private in the current version or its copy, and that the new version lacks.
+// So a secret that is deleted and put again does not come back readable (D5).
+func (d *Dir) keepModels(current, next string) error {
+	if err := d.dropModels(current); err != nil {
+		return err
+	}
+	return errors.Join(d.makeModels(current, next), d.makeModels(copyOf(current), next))
+}
+
+// dropModels removes the models of the names that have come back, because their mode or owner may have been changed
+// since. A crash loses nothing: the version stays the current one until makeModels has run.
+func (d *Dir) dropModels(current string) error {
+	_, noModels := d.root.Lstat(modelsDir)
+	if _, missing := d.root.Lstat(current); noModels != nil || missing != nil {
+		return nil
+	}
+	err := walk(d.root, current, func(name string, _ fs.DirEntry) error {
+		return d.root.RemoveAll(modelOf(name[len(current)+1:]))
+	})
+	return errors.Join(err, syncOne(d.root, modelsDir))
+}
+
+// makeModels does the work of keepModels for one folder.
+func (d *Dir) makeModels(from, to string) error {
 	usual, err := d.root.Lstat(to) // its mode shows the umask
 	if _, missing := d.root.Lstat(from); err != nil || missing != nil {
 		return err
@@ -82,15 +103,15 @@ func (d *Dir) keepModels(from, to string) error {
 	})
 }
 
-// makeModel makes a durable model that is as private as a file or folder.
+// makeModel makes a durable model that is as private as a file or folder. One that exists only becomes more private.
 func (d *Dir) makeModel(of, model string, isDir bool) error {
-	err := errors.Join(d.root.MkdirAll(modelsDir, 0o700), d.root.RemoveAll(model))
+	err := d.root.MkdirAll(modelsDir, 0o700)
 	if err == nil && isDir {
 		err = d.root.Mkdir(model, 0o755)
 	} else if err == nil {
 		err = createFile(d.root, model, nil)
 	}
-	if err != nil {
+	if err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
 	return errors.Join(d.narrow(of, model), syncOne(d.root, modelsDir), syncOne(d.root, "."))

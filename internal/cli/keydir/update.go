@@ -153,7 +153,7 @@ func (d *Dir) write(scratch, name string, keys keyfile.Source) (written summary,
 		return written, err
 	}
 	if previous := d.Version(); previous != "" {
-		if err := errors.Join(d.keepModels(previous, staged), d.keepModels(copyOf(previous), staged)); err != nil {
+		if err := d.keepModels(previous, staged); err != nil {
 			return written, err
 		}
 		if err := errors.Join(d.keepPrivate(previous, staged), d.keepPrivate(copyOf(previous), staged)); err != nil {
