@@ -161,6 +161,10 @@ func (s *Store) changePassword(c *command.AuthChange) error {
 	next := *u
 	next.Hash, next.Since = nil, s.Current().revision+1
 	next.Credentials = u.Credentials.afterNewPassword(next.Since)
+	// The user's record loses the time of a cancelled rotation, which its deletion still needs (A14).
+	if newest := u.Credentials.newest(); newest > next.Credentials.newest() {
+		s.keepEnded(c.User, newest+1)
+	}
 	if !u.NoPassword {
 		next.Hash = bytes.Clone(c.Hash)
 	}

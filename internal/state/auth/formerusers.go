@@ -11,6 +11,7 @@ import (
 
 // This file keeps a deleted user's certificates from working for a later user of its name (A14). The deletion stores a
 // time after the user's newest credential under the name, and the next user takes it as Credentials.CertificatesFrom.
+// A new password stores it in advance, if it cancels the rotation that has that time.
 // Only loads and rotations record times, so there are no such records before machine version 9.
 
 // MaxFormerUsers is the most of these records that a cluster keeps.

@@ -21,13 +21,23 @@ func TestEndedCertificatesOutlastTheirUser(t *testing.T) {
 		return s.ChangeCredential(&command.CredentialChange{
 			Op: op, User: user, Seen: s.Current().revision, Made: made, Serial: []byte{1}})
 	}
-	want := map[string]int64{"plain": 0, "rotated": 101, "rotating": 111, "tenant": 121, "unloaded": 200}
+	want := map[string]int64{"plain": 0, "rotated": 101, "rotating": 111, "tenant": 121, "unloaded": 200,
+		"cancelled": 131}
 	for name := range want {
 		must(s.Change(change(command.UserAdd, name, "")))
 	}
 	must(step("rotated", command.CredentialRotate, 100), step("rotated", command.CredentialFinish, 0))
 	must(step("rotating", command.CredentialRotate, 110), step("tenant", command.CredentialRotate, 120))
-	for _, name := range []string{"plain", "rotated", "rotating"} {
+	// A new password cancels a rotation between two passwords. The user's certificates work until its deletion.
+	newPassword := &command.AuthChange{Op: command.UserChangePassword, User: "cancelled", Hash: []byte("hash")}
+	must(s.Change(newPassword))
+	must(s.ChangeCredential(&command.CredentialChange{
+		Op: command.CredentialRotate, User: "cancelled", Seen: s.Current().revision, Made: 130, Hash: []byte("next")}))
+	must(s.Change(newPassword))
+	if u := reopened(t, stored).Current().User("cancelled"); u.IsRotating() || !u.AcceptsCertificate(1) {
+		t.Errorf("after the new password, the user is %+v", u)
+	}
+	for _, name := range []string{"plain", "rotated", "rotating", "cancelled"} {
 		must(s.Change(change(command.UserDelete, name, "")))
 	}
 	tenant := &Tenant{Name: "tenant", Prefix: []byte("/tenant/")}
