@@ -22,7 +22,7 @@ import (
 
 const (
 	// The delay is measured for one of this many events.
-	eventsPerSample = 16
+	eventsPerSample = 4
 	// sampleBytes is enough for the key of an event, its revisions and the start of its value.
 	sampleBytes = 256
 )
@@ -48,8 +48,10 @@ var watchedPrefixes = func() []string {
 type Watches struct {
 	watches []*kubeWatch // watchedTypes for each apiserver, those of busyTypes first
 	opened  atomic.Int64
-	Delays  stats.Histogram // sampled times from when a write was due until its event arrived
 	prevKV  bool
+
+	// Sampled times from when a write was due until its event arrived.
+	LeaderDelays, FollowerDelays stats.Histogram
 }
 
 // A kubeWatch is the watch of one type by one apiserver.
@@ -58,6 +60,7 @@ type kubeWatch struct {
 	conn          *wire.Connection
 	stream        uint32
 	cache         watchCache
+	delays        *stats.Histogram
 	puts, deletes atomic.Int64
 }
 
@@ -68,8 +71,12 @@ func newKubeWatches(
 ) (*Watches, error) {
 	all := &Watches{prevKV: prevKV}
 	for i := range apiservers {
+		member, delays := memberOf(c, i), &all.FollowerDelays
+		if member == c.Members[0] {
+			delays = &all.LeaderDelays
+		}
 		for _, prefix := range watchedPrefixes {
-			w, err := all.open(memberOf(c, i), prefix, from, failed)
+			w, err := all.open(member, prefix, from, delays, failed)
 			if err != nil {
 				all.close()
 				return nil, fmt.Errorf("watch %s: %w", prefix, err)
@@ -90,15 +97,17 @@ func newKubeWatches(
 	return all, nil
 }
 
-func (all *Watches) open(v *launch.Member, prefix string, from int64, failed func(error)) (*kubeWatch, error) {
+func (all *Watches) open(
+	v *launch.Member, prefix string, from int64, delays *stats.Histogram, failed func(error),
+) (*kubeWatch, error) {
 	request, err := proto.Marshal(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{
 		Key: []byte(prefix), RangeEnd: []byte(kubeobject.EndOf(prefix)), StartRevision: from,
 		PrevKv: all.prevKV, ProgressNotify: true}}})
 	if err != nil {
 		return nil, err
 	}
-	w := &kubeWatch{}
-	w.Field, w.Look = wire.WatchEvents, func(start []byte) { all.see(w, start) }
+	w := &kubeWatch{delays: delays}
+	w.Field, w.Look = wire.WatchEvents, w.see
 	w.Wanted = func(int64) int { return sampleBytes }
 	w.cache.requestProgress = func() { w.conn.SendMessage(w.stream, wire.ProgressRequest) }
 	var revision, events int64 // of the current message, and before it
@@ -131,7 +140,7 @@ func (all *Watches) open(v *launch.Member, prefix string, from int64, failed fun
 }
 
 // see counts an event by its first bytes.
-func (all *Watches) see(w *kubeWatch, start []byte) {
+func (w *kubeWatch) see(start []byte) {
 	w.cache.move(eventRevision(start))
 	if string(start[:min(len(start), len(wire.Deletion))]) == wire.Deletion {
 		w.deletes.Add(1)
@@ -139,7 +148,7 @@ func (all *Watches) see(w *kubeWatch, start []byte) {
 	}
 	if w.Elements.Load()%eventsPerSample == 1 {
 		if at, ok := kubeobject.WrittenAt(start); ok {
-			all.Delays.Add(time.Since(load.Epoch) - at)
+			w.delays.Add(time.Since(load.Epoch) - at)
 		}
 	}
 	w.puts.Add(1)

@@ -12,7 +12,7 @@ func distribution(what string, h *stats.Histogram) []figure {
 	for _, p := range []struct {
 		name  string
 		share float64
-	}{{"p50", 0.5}, {"p99", 0.99}, {"p99.9", 0.999}, {"longest", 1}} {
+	}{{"p50", 0.5}, {"p90", 0.9}, {"p99", 0.99}, {"p99.9", 0.999}, {"longest", 1}} {
 		figures = append(figures,
 			figure{metric: what + " " + p.name, unit: "ms", value: stats.Milliseconds(h.Percentile(p.share))})
 	}

@@ -112,7 +112,10 @@ func (t *trial) controlPlane(
 	if plane.Gets != nil {
 		figures = append(figures, getFigures(plane.Gets)...)
 	}
-	figures = append(figures, distribution("event delay", &plane.Watches.Delays)...)
+	figures = append(figures, distribution("watch at the leader", &plane.Watches.LeaderDelays)...)
+	if len(c.Members) > 1 {
+		figures = append(figures, distribution("watch at a follower", &plane.Watches.FollowerDelays)...)
+	}
 	if t.system.Floor {
 		return figures, nil // it has no objects
 	}
