@@ -306,7 +306,7 @@ type Config struct {
 	// be committed. MaxPendingBytes is the maximum size of all of them.
 	MaxPendingRequests uint64
 	MaxPendingBytes    int64
-	// GroupCommitInterval is the minimum time between two entries of the log under a steady load.
+	// GroupCommitInterval is how long a leader gathers commands for one entry under a steady load.
 	GroupCommitInterval time.Duration
 	// ViewMaxAge is the maximum time for which a reader can keep a view of the store.
 	ViewMaxAge time.Duration

@@ -8,8 +8,11 @@ import (
 // lastTime is when the pacers of these tests last made an entry or a forward.
 const lastTime = time.Second
 
-func pacerIn(phase spacingPhase, appending int) *pacer {
-	return &pacer{spacing: spacing{interval: 2 * time.Millisecond, phase: phase}, appending: appending, lastEntry: lastTime, lastForward: lastTime}
+// The rates of commands for which a pacer keeps no gap, and the whole interval.
+const unspaced, spaced = 0, 2000
+
+func pacerIn(rate float64, appending int) *pacer {
+	return &pacer{spacing: spacing{interval: 2 * time.Millisecond, rate: rate}, appending: appending, lastEntry: lastTime, lastForward: lastTime}
 }
 
 // Each rule for packing holds on both sides of its limit.
@@ -17,7 +20,7 @@ func TestWhenToPack(t *testing.T) {
 	const gap, little = 2 * time.Millisecond, packBytes - 1
 	for _, c := range []struct {
 		name      string
-		phase     spacingPhase
+		rate      float64
 		appending int
 		since     time.Duration
 		bytes     int
@@ -31,12 +34,11 @@ func TestWhenToPack(t *testing.T) {
 		{"a full entry for a full writer", unspaced, maxAppending, packWait - 1, packBytes, false, 0},
 		{"a full writer stalls", unspaced, maxAppending, packWait, packBytes, true, 0},
 		{"in the gap", spaced, 0, gap - 1, little, false, lastTime + gap},
-		{"in the gap of a trial", trying, 0, 0, 1, false, lastTime + gap},
 		{"in the gap with a busy log", spaced, 1, 0, 1, false, 0},
 		{"after the gap", spaced, 0, gap, 1, true, 0},
 		{"a full entry in the gap", spaced, 0, 0, packBytes, true, 0},
 	} {
-		if ok, wakeAt := pacerIn(c.phase, c.appending).mayPack(lastTime+c.since, c.bytes); ok != c.want || wakeAt != c.wakeAt {
+		if ok, wakeAt := pacerIn(c.rate, c.appending).mayPack(lastTime+c.since, c.bytes); ok != c.want || wakeAt != c.wakeAt {
 			t.Errorf("%s: %v, again at %v; want %v, %v", c.name, ok, wakeAt, c.want, c.wakeAt)
 		}
 	}

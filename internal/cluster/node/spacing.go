@@ -2,100 +2,120 @@ package node
 
 import "time"
 
-// spacing decides when a leader keeps a minimum interval between its entries.
+// spacing decides when a leader keeps a minimum gap between its entries.
 //
 // An entry costs a sync, and a system call for each connection that gets an answer or an event from
 // it. A fast disk is free again after a few commands, so these costs exceed those of the commands.
-// An interval puts more commands into each entry.
+// A gap puts more commands into each entry.
 //
 // That suits clients that write at a pace of their own, such as the nodes of a Kubernetes cluster.
 // It would slow down clients that send the next write when they have the last answer. A request does
-// not show which kind its client is, so spacing compares the rate of commands in three phases:
-//
-//	          many commands             the rate has not fallen
-//	unspaced ---------------> trying ---------------------------> spaced
-//	   ^                        | it has: pause                     | after spacedTime, or
-//	   +------------------------+-----------------------------------+ when the rate changes
+// not show which kind its client is, but the rate of commands does. So there is one rule: measure the
+// rate without a gap, and keep the gap for as long as the commands keep to that rate. If they fall
+// behind, the gap may have slowed them. If they run ahead, new clients have come, which it may slow.
 //
 // Only the loop uses it.
 type spacing struct {
-	interval time.Duration // 0 turns spacing off
+	interval time.Duration // the longest gap; 0 turns spacing off
 
-	phase spacingPhase
-	until time.Duration // the earliest end of an unspaced phase, or the latest one of a spaced phase
-	pause time.Duration // after the last trial; 0 if that has succeeded
+	measured rateMeter     // runs while there is no gap
+	pause    time.Duration // after the last gap; 0 unless the commands fell behind
+	nextGap  time.Duration // the end of that pause
 
-	// The current window.
-	began             time.Duration
-	entries, commands int
-
-	// rate is the number of commands per second without spacing. It rises at once and falls slowly, so
-	// that a stall does not let the next trial succeed.
-	rate float64
+	// While there is a gap:
+	rate        float64       // commands a second without it; 0 while there is none
+	began, last time.Duration // of the gap, and of the last entry
+	ahead       float64       // how many commands have come beyond the rate; negative if they are behind
 }
 
-type spacingPhase uint8
-
 const (
-	unspaced spacingPhase = iota
-	trying
-	spaced
-)
+	// A gap is worth its delay if fewestGathered commands arrive in the interval. More than mostGathered save little,
+	// so a heavy load has a shorter gap, down to shortestGap of the interval.
+	fewestGathered = 3
+	mostGathered   = 20
+	shortestGap    = 0.4
 
-const (
-	// A rate is measured over a window. A trial is one window, and fails as soon as the commands are
-	// trialLag behind the rate without spacing.
-	spacingWindow = 100 * time.Millisecond
-	trialLag      = spacingWindow / 10
-	// A successful trial counts for spacedTime, unless the rate changes by the factor loadChangeFactor.
-	spacedTime       = 2 * time.Second
-	loadChangeFactor = 1.5
-	// The pause after a trial doubles with each one that fails, up to longestPause.
-	longestPause = 30 * time.Second
-	// A trial needs a load that has lasted for steadyTime. It has spacedCommands in an interval, so
-	// that there is something to save. It also has entries with several commands, which a single
-	// client with one write at a time never causes.
-	steadyTime     = time.Second
-	spacedCommands = 1.25
+	// The commands may differ from the rate by this share for ever.
+	rateTolerance = 0.05
+	// Beyond that, they may be behind or ahead by chanceCommands, which covers writes at random moments, and by the
+	// commands of some time, which covers a stall. That time grows from firstSlack to fullSlack in the first second,
+	// so clients that wait for their answers lose little by an attempt.
+	chanceCommands = 25
+	firstSlack     = 10 * time.Millisecond
+	fullSlack      = 100 * time.Millisecond
+
+	// spacedTime is how long a measurement counts.
+	spacedTime = 20 * time.Second
+	// The pause doubles each time that the commands fall behind.
+	shortestPause = 2 * time.Second
+	longestPause  = 30 * time.Second
 )
 
 // gap returns the minimum time between the last entry and the next one.
 func (s *spacing) gap() time.Duration {
-	if s.phase == unspaced {
+	if s.rate == 0 {
 		return 0
 	}
-	return s.interval
+	share := mostGathered / (s.rate * s.interval.Seconds())
+	return time.Duration(max(shortestGap, min(share, 1)) * float64(s.interval))
 }
 
-// packed counts a new entry, and after each window decides whether to keep a minimum gap between entries so
-// that more commands share a sync. Under steady load it tries the gap for one window. It keeps it for
-// spacedTime if the rate of commands holds, and otherwise backs off before the next trial.
+// packed counts a new entry, and begins or ends the gap.
 func (s *spacing) packed(now time.Duration, commands int) {
-	s.entries++
-	s.commands += commands
-	took := now - s.began
-	failed := s.phase == trying && float64(s.commands) < s.rate*(took-trialLag).Seconds()
-	if took < spacingWindow && !failed {
+	if s.rate == 0 {
+		rate := s.measured.add(now, commands)
+		if rate*s.interval.Seconds() >= fewestGathered && now >= s.nextGap {
+			s.rate, s.began, s.last, s.ahead = rate, now, now, 0
+		}
 		return
 	}
-	switch rate := float64(s.commands) / took.Seconds(); {
-	case failed:
-		s.pause = min(2*max(s.pause, spacingWindow), longestPause)
-		s.phase, s.until = unspaced, now+s.pause
-	case s.phase == trying:
-		s.phase, s.until, s.pause = spaced, now+spacedTime, 0
-	case s.phase == spaced:
-		if now >= s.until || rate > s.rate*loadChangeFactor || rate < s.rate/loadChangeFactor {
-			s.phase, s.until = unspaced, now
-		}
-	default:
-		many := rate*s.interval.Seconds() >= spacedCommands && s.commands > s.entries
-		if !many || rate > 2*s.rate { // the load has just begun, if at all
-			s.until = max(s.until, now+steadyTime)
-		}
-		if s.rate = max(rate, s.rate+(rate-s.rate)/4); now >= s.until {
-			s.phase = trying
-		}
+	expected := s.rate * (now - s.last).Seconds()
+	s.last = now
+	s.ahead += float64(commands) - expected
+	tolerated := expected * rateTolerance
+	s.ahead -= max(-tolerated, min(s.ahead, tolerated)) // towards 0
+
+	slack := min(firstSlack+(now-s.began)/10, fullSlack)
+	switch limit := chanceCommands + s.rate*slack.Seconds(); {
+	case s.ahead < -limit:
+		s.endGap(now, min(max(2*s.pause, shortestPause), longestPause))
+	case s.ahead > limit || now-s.began >= spacedTime:
+		s.endGap(now, 0)
 	}
-	s.began, s.entries, s.commands = now, 0, 0
+}
+
+func (s *spacing) endGap(now, pause time.Duration) {
+	s.rate, s.pause, s.nextGap = 0, pause, now+pause
+	s.measured = rateMeter{began: now}
+}
+
+// rateMeter measures the rate of commands in windows of time.
+type rateMeter struct {
+	began             time.Duration // of the current window
+	entries, commands int
+	previous          float64 // the rate in the window before
+}
+
+const (
+	rateWindow = 500 * time.Millisecond
+	// A load is steady if the rates of two windows differ by less than this factor. A window in which clients have
+	// only begun, or the disk has stalled, has so low a rate that a gap might not seem to slow them.
+	steadyFactor = 1.2
+)
+
+// add counts an entry. If that ends the second window of a steady load, it returns the commands a second, and
+// otherwise 0. A single client with one write at a time does not count as a load: it never shares an entry.
+func (m *rateMeter) add(now time.Duration, commands int) float64 {
+	m.entries++
+	m.commands += commands
+	took := now - m.began
+	if took < rateWindow {
+		return 0
+	}
+	rate, previous, shared := float64(m.commands)/took.Seconds(), m.previous, m.commands > m.entries
+	*m = rateMeter{began: now, previous: rate}
+	if !shared || max(rate, previous) >= steadyFactor*min(rate, previous) {
+		return 0
+	}
+	return (rate + previous) / 2
 }

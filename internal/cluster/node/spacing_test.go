@@ -6,101 +6,178 @@ import (
 	"time"
 )
 
-// spacedLog is a model of a log that is free again 500 µs after each entry.
+const modelInterval = 5 * time.Millisecond
+
+// spacedLog is a model of a leader's log and its clients.
 type spacedLog struct {
 	spacing
-	now time.Duration
+	sync time.Duration // after each entry, the log is busy for so long
+
+	perSecond float64       // writes that arrive at random moments, like those of a Kubernetes cluster
+	think     time.Duration // the other clients write again so long after their answers
+
+	random    *rand.Rand
+	now       time.Duration
+	lastEntry time.Duration
+	arrival   time.Duration   // of the next random write
+	turns     []time.Duration // when each of the other clients writes next
 }
 
-const modelSync = 500 * time.Microsecond
+func newSpacedLog(interval, sync time.Duration) *spacedLog {
+	return &spacedLog{spacing: spacing{interval: interval}, sync: sync, random: rand.New(rand.NewPCG(1, 1))}
+}
 
-// run makes entries for a time. arrive returns how many commands have arrived since the last entry.
-func (l *spacedLog) run(length time.Duration, arrive func(since time.Duration) int) (entries, commands int) {
-	for end := l.now + length; l.now < end; entries++ {
-		since := max(modelSync, l.gap())
-		l.now += since
-		n := arrive(since)
-		l.packed(l.now, n)
-		commands += n
+// setLoad replaces the clients.
+func (l *spacedLog) setLoad(perSecond float64, inTurn int, think time.Duration) {
+	l.perSecond, l.arrival, l.think, l.turns = perSecond, l.now, think, nil
+	for i := range inTurn {
+		l.turns = append(l.turns, l.now+(think+l.sync)*time.Duration(i)/time.Duration(inTurn))
 	}
-	return entries, commands
 }
 
-// steady is a load of 8,000 commands a second.
-func steady(since time.Duration) int { return int(since / (125 * time.Microsecond)) }
+// modelRun is what has happened in a run of the model.
+type modelRun struct {
+	spaced time.Duration // the time with a gap
+	inTurn int           // the writes of clients that wait for their answers
+}
 
-// inTurn is a load of clients that each send the next command when they have the last answer.
-func inTurn(clients int) func(time.Duration) int { return func(time.Duration) int { return clients } }
-
-func TestSpacing(t *testing.T) {
-	const interval, unspacedEntries = 2 * time.Millisecond, int(time.Minute / modelSync)
-	for _, c := range []struct {
-		name        string
-		interval    time.Duration
-		arrive      func(time.Duration) int
-		least, most int // entries, in percent of those without spacing
-	}{
-		{"a steady load", interval, steady, 25, 31},
-		{"spacing is off", 0, steady, 100, 100},
-		{"too few commands in an interval", 300 * time.Microsecond, inTurn(2), 100, 100},
-		{"two clients that wait for answers", interval, inTurn(2), 99, 100},
-		{"one client", 2 * interval, inTurn(1), 100, 100},
-		{"clients that wait for answers", interval, inTurn(10), 99, 100},
-		{"the same beside a steady load", interval, func(since time.Duration) int { return 2 + steady(since) }, 99, 100},
-	} {
-		l := spacedLog{spacing: spacing{interval: c.interval}}
-		if entries, _ := l.run(time.Minute, c.arrive); 100*entries < c.least*unspacedEntries || 100*entries > c.most*unspacedEntries {
-			t.Errorf("%s: %d of %d entries, want %d to %d %%", c.name, entries, unspacedEntries, c.least, c.most)
+// run makes entries for a time.
+func (l *spacedLog) run(length time.Duration) (r modelRun) {
+	for end := l.now + length; l.now < end; {
+		first := end
+		if l.perSecond > 0 {
+			first = l.arrival
 		}
+		for _, at := range l.turns {
+			first = min(first, at)
+		}
+		next := max(l.now, first, l.lastEntry+max(l.sync, l.gap()))
+		if l.gap() > 0 {
+			r.spaced += next - l.now
+		}
+		l.now, l.lastEntry = next, next
+		commands := 0
+		for ; l.perSecond > 0 && l.arrival <= l.now; commands++ {
+			l.arrival += time.Duration(l.random.ExpFloat64() / l.perSecond * float64(time.Second))
+		}
+		for i, at := range l.turns {
+			if at <= l.now {
+				l.turns[i] = l.now + l.sync + l.think
+				commands++
+				r.inTurn++
+			}
+		}
+		l.packed(l.now, commands)
 	}
+	return r
 }
 
-// Writes arrive at random moments, like those of a Kubernetes cluster. Spacing needs more than one in an interval.
 func TestSpacingOfRandomArrivals(t *testing.T) {
-	for perSecond, wantSpaced := range map[float64]bool{300: false, 1000: true} {
-		r := rand.New(rand.NewPCG(1, 1))
-		s := spacing{interval: 2 * time.Millisecond}
-		var now, arrival time.Duration
-		entries, spacedEntries := 0, 0
-		for ; now < time.Minute; entries++ {
-			now = max(now+max(modelSync, s.gap()), arrival)
-			commands := 0
-			for ; arrival <= now; commands++ {
-				arrival += time.Duration(r.ExpFloat64() / perSecond * float64(time.Second))
-			}
-			if s.packed(now, commands); s.gap() > 0 {
-				spacedEntries++
-			}
-		}
-		if wantSpaced && 2*spacedEntries < entries || !wantSpaced && spacedEntries > 0 {
-			t.Errorf("%v writes a second: %d of %d entries are spaced", perSecond, spacedEntries, entries)
+	const length = 5 * time.Minute
+	for _, c := range []struct {
+		perSecond   float64
+		interval    time.Duration
+		least, most time.Duration // the time with a gap, in percent
+	}{
+		{230, modelInterval, 0, 0}, // 1,500 nodes
+		{770, modelInterval, 85, 96},
+		{8000, modelInterval, 90, 96},
+		{8000, 0, 0, 0},
+	} {
+		l := newSpacedLog(c.interval, 500*time.Microsecond)
+		l.setLoad(c.perSecond, 0, 0)
+		if share := 100 * l.run(length).spaced / length; share < c.least || share > c.most {
+			t.Errorf("%v writes a second, interval %v: a gap for %d %% of the time, want %d to %d",
+				c.perSecond, c.interval, share, c.least, c.most)
 		}
 	}
 }
 
-func TestSpacingFollowsTheLoad(t *testing.T) {
-	l := spacedLog{spacing: spacing{interval: 2 * time.Millisecond}}
-	l.run(time.Minute, steady)
-	l.run(2*spacingWindow, inTurn(10))
-	if _, commands := l.run(10*time.Second, inTurn(10)); commands < 190_000 {
-		t.Errorf("after a steady load, clients that wait for answers get %d of 200,000 commands through", commands)
-	}
-	l.run(time.Hour, inTurn(10))
-	l.run(longestPause+spacingWindow, steady)
-	if entries, _ := l.run(10*time.Second, steady); entries > 6000 {
-		t.Errorf("after such clients, a steady load takes %d entries in 10 s", entries)
+func TestGapIsShorterUnderHeavyLoad(t *testing.T) {
+	for perSecond, want := range map[float64]time.Duration{1000: 5, 5000: 4, 10_000: 2, 50_000: 2} {
+		l := newSpacedLog(modelInterval, 500*time.Microsecond)
+		l.setLoad(perSecond, 0, 0)
+		l.run(2 * time.Second)
+		if gap := l.gap(); gap.Round(time.Millisecond) != want*time.Millisecond {
+			t.Errorf("the gap at %v writes a second is %v, want %d ms", perSecond, gap, want)
+		}
 	}
 }
 
-// A window in which clients have only begun, or the disk has stalled, has too low a rate for a trial.
+// Clients that wait for their answers get nearly as much done as without spacing, on fast and on slow disks.
+func TestSpacingSparesWaitingClients(t *testing.T) {
+	const µs = time.Microsecond
+	for _, sync := range []time.Duration{300 * µs, 2000 * µs, 4400 * µs, 10_000 * µs} {
+		for _, think := range []time.Duration{50 * µs, 1000 * µs, 7000 * µs} {
+			for _, clients := range []int{1, 2, 10, 30} {
+				written := func(interval time.Duration) int {
+					l := newSpacedLog(interval, sync)
+					l.setLoad(0, clients, think)
+					return l.run(time.Minute).inTurn
+				}
+				percent := 94
+				if clients == 1 {
+					percent = 100
+				}
+				if with, without := written(modelInterval), written(0); 100*with < percent*without {
+					t.Errorf("%d clients, syncs of %v, pauses of %v: %d of %d writes", clients, sync, think, with, without)
+				}
+			}
+		}
+	}
+}
+
+// A client that waits for its answers begins at any moment of a steady load, and soon has its full rate.
+func TestSpacingGivesWayToANewClient(t *testing.T) {
+	for before := time.Duration(0); before < 25*time.Second; before += 700 * time.Millisecond {
+		written := func(interval time.Duration) int {
+			l := newSpacedLog(interval, time.Millisecond)
+			l.setLoad(770, 0, 0)
+			l.run(before)
+			l.setLoad(770, 1, 0)
+			l.run(1500 * time.Millisecond)
+			return l.run(10 * time.Second).inTurn
+		}
+		if with, without := written(modelInterval), written(0); 100*with < 97*without {
+			t.Errorf("after %v of steady load: %d of %d writes", before, with, without)
+		}
+	}
+}
+
+func TestSpacingReturnsAfterWaitingClients(t *testing.T) {
+	l := newSpacedLog(modelInterval, 500*time.Microsecond)
+	l.setLoad(0, 10, 0)
+	l.run(10 * time.Minute)
+	l.setLoad(8000, 0, 0)
+	l.run(longestPause + rateWindow)
+	if spaced := l.run(10 * time.Second).spaced; spaced < 8*time.Second {
+		t.Errorf("a steady load has a gap for %v of 10 s", spaced)
+	}
+}
+
+// The writes that a stall has held up arrive together. They are neither behind nor ahead.
+func TestGapOutlastsStalls(t *testing.T) {
+	l := newSpacedLog(modelInterval, 500*time.Microsecond)
+	l.setLoad(8000, 0, 0)
+	l.run(3 * time.Second)
+	for range 15 {
+		l.now += 70 * time.Millisecond
+		l.packed(l.now, 1)
+		if l.run(time.Second); l.gap() == 0 {
+			t.Fatalf("no gap at %v", l.now)
+		}
+	}
+}
+
+// A window in which clients have only begun, or the disk has stalled, has too low a rate to compare with.
 func TestSpacingDoesNotTrustSlowWindows(t *testing.T) {
-	for stalled := range 150 {
-		l := spacedLog{spacing: spacing{interval: 2 * time.Millisecond}, now: spacingWindow / 10 * 8}
-		_, before := l.run(time.Duration(stalled)*10*time.Millisecond, inTurn(10))
-		l.now += spacingWindow / 10 * 8
-		_, after := l.run(time.Duration(300-stalled)*10*time.Millisecond, inTurn(10))
-		if before+after < 58_500 {
-			t.Fatalf("with a stall after %d ms: %d of 60,000 commands", 10*stalled, before+after)
+	for stall := time.Duration(0); stall < 2*time.Second; stall += 10 * time.Millisecond {
+		l := newSpacedLog(modelInterval, 2500*time.Microsecond) // the gap would halve the rate
+		l.setLoad(0, 10, 0)
+		written := l.run(20 * time.Millisecond).inTurn
+		l.now += stall
+		if written += l.run(10 * time.Second).inTurn; written < 39_000 {
+			t.Fatalf("with a stall of %v: %d of 40,000 writes", stall, written)
 		}
 	}
 }
