@@ -15,7 +15,7 @@ type bound struct {
 // boundsOf has the bounds of each pair. docs/dev/hardware.md states them all.
 var boundsOf = map[string][]bound{
 	"registry@small-volume": {{figure: "syncs a second", slack: 20}},
-	"idle@zones":            {{figure: sentFigure, factor: 2}},
+	"idle@zones":            {{figure: sentFigure, factor: 1.5}},
 
 	// A read takes one round trip of 70 ms, not two.
 	"readers@regions": {

@@ -17,8 +17,8 @@ func TestBounds(t *testing.T) {
 		ours     result
 		findings int
 	}{
-		{"idle@zones", result{sentKB: 200}, 0},
-		{"idle@zones", result{sentKB: 201}, 1},
+		{"idle@zones", result{sentKB: 150}, 0},
+		{"idle@zones", result{sentKB: 151}, 1},
 		{"idle@zones", result{}, 1},
 		{"registry@small-volume", result{costs: costs{flushes: 20}}, 0},
 		{"registry@small-volume", result{costs: costs{flushes: 21}}, 1},

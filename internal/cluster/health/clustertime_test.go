@@ -9,7 +9,7 @@ import (
 
 func TestTimeInReports(t *testing.T) {
 	m := NewMonitor(1, 100*time.Millisecond, time.Second)
-	r := report{summary: summary{Accepts: true, Term: 3, Leader: 2, Applied: 10}}
+	r := report{summary: summary{Version: shortVersion, Accepts: true, Term: 3, Leader: 2, Applied: 10}}
 	r.extension, r.settled = extension{Patience: time.Second, Time: 77}, 70
 	if m.add(2); m.SharesTime() {
 		t.Error("a member that has sent no report counts as knowing the time")

@@ -32,6 +32,8 @@ type Facts struct {
 	History History
 	Arbiter Arbitration
 
+	ShortReports bool // all members read reports of shortVersion
+
 	Peers []Peer
 
 	Term            ident.Term
@@ -317,6 +319,9 @@ func (m *Monitor) Report() (payload []byte, to []ident.MemberID) {
 	r.offer, m.offered, r.expiryRoom = f.Offer, f.Offer.Open, f.ExpiryRoom
 	r.extension, r.settled, r.footprint = extension{m.ownPatience, f.Ample, f.Time}, f.Settled, f.Footprint
 	r.history, r.claim, r.arbiter = f.History, f.Claim, f.Arbiter
+	if r.Version = fixedVersion; f.ShortReports {
+		r.Version = shortVersion
+	}
 	// Only an old copy needs the whole claim, which would make the traffic of an idle cluster a quarter larger.
 	r.wholeClaim = f.Claim.Unsure || slices.ContainsFunc(m.peers, func(p *peer) bool { return p.report.claim.Unsure })
 	if m.Withdraws() && f.Leader == m.self {

@@ -29,7 +29,9 @@ type cluster struct {
 func newCluster(n int, electionTimeout time.Duration) *cluster {
 	c := &cluster{cut: map[[2]int]bool{}}
 	for i := range n {
-		c.members = append(c.members, &member{Monitor: NewMonitor(ident.MemberID(i+1), testTick, electionTimeout), Facts: Facts{Voter: true, Term: 1, Leader: 1}})
+		// The members send both versions of reports, as they do for a moment at the end of an upgrade.
+		facts := Facts{Voter: true, Term: 1, Leader: 1, ShortReports: i%2 == 0}
+		c.members = append(c.members, &member{Monitor: NewMonitor(ident.MemberID(i+1), testTick, electionTimeout), Facts: facts})
 	}
 	return c
 }
@@ -311,7 +313,7 @@ func TestReportFormat(t *testing.T) {
 	const history = "01" + "0000000000000007" + "0000000000000008"
 	const claim = "8002" + "05" + "01" + "0000000000000007" + "0000000000000102" + "0000000000000006" +
 		"010101" + "0000000000000001" + "0000000000000002"
-	want := report{summary{Fault: CutOff, Standing: led, Accepts: true, Term: 7, Leader: 1, Applied: 256, Waiting: time.Second}, []link{{2, 5, 6}},
+	want := report{summary{Version: fixedVersion, Fault: CutOff, Standing: led, Accepts: true, Term: 7, Leader: 1, Applied: 256, Waiting: time.Second}, []link{{2, 5, 6}},
 		extension{9, true, 4}, []uint64{8},
 		admission.Offer{Open: true, Quota: admission.Room{Size: 4, Left: 3}, Disk: admission.Room{Size: 2, Left: 1}},
 		3, 5, 6, History{true, 7, 8},
@@ -334,6 +336,47 @@ func TestReportFormat(t *testing.T) {
 		}
 		if released && !reflect.DeepEqual(got.claim, quorum.Claim{Term: 8, End: ident.Position{Term: 8}}) {
 			t.Errorf("a report without a claim counts as %+v", got.claim)
+		}
+	}
+}
+
+func TestShortReportFormat(t *testing.T) {
+	const head = "020302010001" + "07" + "0000000000000001" + "8002" + "e807" + "0000000000000002" + "05" + "06"
+	const extended, offer, space, history = "09" + "01" + "04" + "08", "01" + "04030201", "030506", "01" + "0708"
+	const claim = "8002" + "05" + "01" + "07" + "8202" + "06" + "010101" + "0000000000000001" + "0000000000000002"
+	const ms = time.Millisecond
+	want := report{summary{Version: shortVersion, Fault: CutOff, Standing: led, Accepts: true, Term: 7, Leader: 1, Applied: 256, Waiting: time.Second},
+		[]link{{2, 5 * ms, 6 * ms}}, extension{9 * ms, true, 4}, []uint64{8},
+		admission.Offer{Open: true, Quota: admission.Room{Size: 4, Left: 3}, Disk: admission.Room{Size: 2, Left: 1}},
+		3, 5, 6, History{true, 7, 8},
+		quorum.Claim{Term: 7, End: ident.Position{Index: 258, Term: 6}, Reached: ident.Position{Index: 256, Term: 5},
+			Unsure: true, Voters: quorum.Voters{Incoming: []ident.MemberID{1}, Outgoing: []ident.MemberID{2}}},
+		true, Arbitration{}}
+	b := want.encode()
+	if hex.EncodeToString(b) != head+extended+offer+space+history+claim {
+		t.Errorf("the format has changed: %x", b)
+	}
+	if got, err := decodeReport(append(b, "\x00\x00\x00a later field"...)); err != nil || !reflect.DeepEqual(got, want) {
+		t.Errorf("decoded: %+v, %v", got, err)
+	}
+	for n := range b {
+		if _, err := decodeReport(b[:n]); err == nil {
+			t.Errorf("%d of %d bytes are accepted", n, len(b))
+		}
+	}
+	want.links[0].Up, want.offer.Disk.Left = time.Nanosecond, -1
+	if got, err := decodeReport(want.encode()); err != nil || got.links[0].Up != ms || got.offer != want.offer {
+		t.Errorf("a link that has just come up, and an overdrawn disk, are decoded as %+v, %v", got, err)
+	}
+}
+
+// Release 0.9.0 reads only the version with fixed sizes.
+func TestVersionOfReports(t *testing.T) {
+	for short, want := range map[bool]byte{false: 1, true: 2} {
+		m := NewMonitor(1, testTick, time.Second)
+		m.Update(testTick, Facts{ShortReports: short, Peers: []Peer{{ID: 2}}})
+		if payload, _ := m.Report(); payload[0] != want {
+			t.Errorf("all members read short reports: %v; the version is %d", short, payload[0])
 		}
 	}
 }

@@ -49,7 +49,9 @@ func TestStallWithArbiter(t *testing.T) {
 
 // The report of a cluster without an arbiter has no byte more, and that of one with it only ends differently.
 func TestArbiterInReport(t *testing.T) {
-	plain, with := report{}, report{arbiter: Arbitration{Alone: true}}
+	plain := report{summary: summary{Version: shortVersion}}
+	with := plain
+	with.arbiter.Alone = true
 	before, after := plain.encode(), with.encode()
 	if string(after) != string(before)+"\x01\x00\x00" {
 		t.Errorf("without an arbiter %x, and with one %x", before, after)

@@ -17,6 +17,7 @@ import (
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/lib/metric"
 	"holdfast/internal/lib/wakeup"
+	"holdfast/internal/state/machine"
 )
 
 // monitor is the state of the goroutine that gives the member's facts to package health. It is not part of the loop,
@@ -254,6 +255,7 @@ func (m *monitor) facts() health.Facts {
 	}
 	a := m.shared.Arbiter()
 	f.Arbiter = health.Arbitration{Alone: a.Alone, Able: a.Able(), OtherCurrent: a.On && !a.Set.Only(m.self)}
+	f.ShortReports = m.shared.Applied().MachineVersion >= machine.ReportsVersion
 	for _, member := range m.replica.Machine().Members() {
 		if member.ID == m.self {
 			f.Voter, f.Observer = !member.Learner, member.Observer

@@ -39,6 +39,7 @@ type Limits struct {
 	// between checks whether its URLs answer again; 5 s.
 	ReverseDialAfter, DirectRetryInterval time.Duration
 	// ProbeInterval is the time between probes of a connection, which also measure the round trip; 1 s.
+	// The connection for calls gets a quarter as many.
 	ProbeInterval time.Duration
 	// DeadAfter is the time without an answer to probes after which a peer counts as dead; 5 s.
 	DeadAfter time.Duration

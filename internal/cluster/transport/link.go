@@ -186,19 +186,24 @@ func (p *peer) closeConns() {
 // errDead means that a peer has not answered a probe in time.
 var errDead = errors.New("the peer does not answer")
 
-// write sends the link's queue until the connection breaks or ctx ends. It also sends a probe (a ping) in
-// each ProbeInterval, and returns errDead if one stays unanswered for too long. pending is the unanswered
+// write sends the link's queue until the connection breaks or ctx ends. It also sends a probe (a ping) at
+// regular times, and returns errDead if one stays unanswered for too long. pending is the unanswered
 // probe, which the reader clears.
 func (l *link) write(ctx context.Context, conn net.Conn, broken <-chan struct{}, pending *atomic.Pointer[probe]) error {
 	limits := l.p.t.limits
-	timeout := limits.DeadAfter
+	timeout, interval := limits.DeadAfter, limits.ProbeInterval
 	if l.class != ClassUrgent {
 		timeout *= 4 // the answer may have to wait behind data
 	}
+	if l.class == ClassCall {
+		// The timeout runs from the last answer, so it ends no later. The data connection keeps the short interval,
+		// because health reports show sooner than its timeout that a probe has not arrived there.
+		interval *= 4
+	}
 	// Probes are sent and checked at ticks. Without a margin, half of all probes would be a few microseconds too young
 	// at the tick that ends their time, and would get a whole interval more.
-	timeout -= limits.ProbeInterval / 20
-	ticker := time.NewTicker(limits.ProbeInterval)
+	timeout -= interval / 20
+	ticker := time.NewTicker(interval)
 	defer ticker.Stop()
 	var buffer []byte
 	numbers := rand.Uint64() // random, so that a peer cannot answer a probe in advance
@@ -214,7 +219,7 @@ func (l *link) write(ctx context.Context, conn net.Conn, broken <-chan struct{},
 				numbers++
 				pending.Store(&probe{numbers, time.Now()})
 				buffer = append(buffer, numbersFrame(frameProbe, numbers)...)
-				silent, silentAtNext = silentAtNext, limits.ProbeInterval
+				silent, silentAtNext = silentAtNext, interval
 			} else if silent+time.Since(p.sent) > timeout {
 				return errDead
 			} else {

@@ -149,6 +149,7 @@ const (
 	TenantsVersion   = 8 // the first version that has tenants
 	AccessVersion    = 9 // the first version that loads access files, rotates credentials and stores revocations
 	ArbiterVersion   = 9 // the first version that has an arbiter
+	ReportsVersion   = 9 // the first version whose members all read short health reports
 	PeersVersion     = 8 // the newest version of the oldest release that members accept as a peer
 )
 
