@@ -77,6 +77,12 @@ var (
 		{"hash", usual, often, (*dataset).hash},
 		{"snapshot", fromFile, 1, (*dataset).snapshot},
 	}
+	// pastWorkloads count the keys of past revisions, each for the first time.
+	pastWorkloads = []workload{
+		{"load", 0, 1, (*dataset).rewrite},
+		{"create", 0, 1, (*dataset).createMore},
+		{"count at an old revision", usual, 5, (*dataset).countEarlier},
+	}
 	// scanWorkloads scan keys whose values are a little too small for blob files, or just large enough.
 	scanWorkloads = []workload{
 		{"load", usual, 1, func(d *dataset) error { return d.put("/bench/", d.keys, 0) }},
@@ -168,6 +174,7 @@ func costRows() []row {
 	add("100kB", valueWorkloads, 1, 100_000)
 	add("1400kB", valueWorkloads, 1, 1_400_000)
 	add("mixed", valueWorkloads, 1, 100, 300, 300, 1000, 1000, 4000, 60_000)
+	add("past", pastWorkloads, 4, 250)
 	add("leased", leasedWorkloads, 1, 100_000)
 	add("watched", watchedWorkloads, 1, 200)
 	add("other", otherWorkloads, 1, 1000)
@@ -188,6 +195,7 @@ type dataset struct {
 	keys   int
 	sizes  []int // the keys have them in turn
 	random *rand.ChaCha8
+	past   int64 // the revision that countEarlier reads next
 }
 
 // costs returns a row that runs the workloads in order, with a part of the scale's data.
@@ -329,6 +337,24 @@ func (d *dataset) putAndCount() error {
 	count.CountOnly = true
 	_, err := d.Txn(d.ctx, &pb.TxnRequest{Success: []*pb.RequestOp{d.putOp("/bench/", 0, 0), {Request: &pb.RequestOp_RequestRange{RequestRange: count}}}})
 	return err
+}
+
+// createMore adds more keys than Holdfast remembers creations, if the row has the full size.
+func (d *dataset) createMore() error {
+	a, err := d.Conn.List(d.ctx, &pb.RangeRequest{Key: []byte("absent")})
+	if err != nil {
+		return err
+	}
+	d.past = a.Revision
+	return d.put("/bench/more/", min(d.keys, 10_000), 0)
+}
+
+// countEarlier counts all keys before createMore, and at each further call one revision earlier.
+func (d *dataset) countEarlier() error {
+	count := load.Everything()
+	count.CountOnly, count.Revision = true, d.past
+	d.past = max(d.past-1, 2) // the first revision with keys
+	return d.find(count)
 }
 
 func (d *dataset) stream() error {

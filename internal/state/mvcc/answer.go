@@ -96,6 +96,7 @@ type query struct {
 	store    *Store
 	ctx      context.Context
 	r        command.Range
+	head     ident.Revision // for the response header; it was published before the scan's iterator was opened
 	limit    int64 // at least 1
 	form     rowForm
 	filters  bool
@@ -138,6 +139,7 @@ func (s *Store) newQuery(ctx context.Context, r command.Range, sc *scan, how rea
 // answers has no room now (ErrLarge) and q may wait, it measures the answer, reserves that size and builds it again.
 func (q *query) run(head ident.Revision) (Answer, error) {
 	defer q.throttle.release()
+	q.head = head
 	body, err := q.build(sizes{})
 	if errors.Is(err, ErrLarge) && q.await != nil {
 		body, err = q.buildMeasured()

@@ -13,38 +13,50 @@ import (
 // of an interval whose count it does not know; g.around is the segment that contains the gap.
 
 // countKeys sets q.count to the number of keys in the whole interval. It uses the counts cached from earlier scans, and
-// scans only the gaps between them, or everything if the cache cannot answer. The position of the scan is undefined
-// afterwards.
-func (q *query) countKeys() error {
-	q.count = 0
-	if q.rangeCounts != nil {
-		from, to := q.r.Interval.Start, q.r.Interval.End
-		if keys, gaps, ok := q.rangeCounts.count(from, to, q.scan.rev); ok {
-			q.count = keys
-			for _, g := range gaps {
-				keys, err := q.countGap(g)
-				if err != nil {
-					return err
-				}
-				q.count += keys
-			}
-			return nil
-		}
+// scans only the gaps between them. For a revision that is too old for those counts, it reads the history or scans
+// everything. The position and the bounds of the scan are undefined afterwards.
+func (q *query) countKeys() (err error) {
+	var known bool
+	if q.count, known, err = q.countBySegments(); known || err != nil {
+		return err
 	}
-	if total, known := q.countCache.get(q.r.Interval, q.scan.rev); known {
-		q.count = total
+	if q.count, known = q.countCache.get(q.r.Interval, q.scan.rev); known {
 		return nil
 	}
-	for ok := q.scan.first(); ok; ok = q.scan.next() {
-		if err := q.step(); err != nil {
-			return err
-		}
-		q.count++
+	if q.count, known, err = q.countByHistory(); !known && err == nil {
+		q.count, err = q.countAll()
 	}
-	if q.scan.err() == nil { // a scan that has failed has not seen all keys
+	if err == nil {
 		q.countCache.put(q.r.Interval, q.scan.rev, q.count)
 	}
-	return nil
+	return err
+}
+
+// countAll counts the keys within the bounds of the scan.
+func (q *query) countAll() (keys int64, err error) {
+	for ok := q.scan.first(); ok; ok = q.scan.next() {
+		if err := q.step(); err != nil {
+			return 0, err
+		}
+		keys++
+	}
+	return keys, q.scan.err()
+}
+
+// countBySegments counts the keys at the revision of the scan with q.rangeCounts, if that knows the revision.
+func (q *query) countBySegments() (keys int64, known bool, err error) {
+	if q.rangeCounts == nil {
+		return 0, false, nil
+	}
+	keys, gaps, known := q.rangeCounts.count(q.r.Interval.Start, q.r.Interval.End, q.scan.rev)
+	for _, g := range gaps {
+		inGap, err := q.countGap(g)
+		if err != nil {
+			return 0, false, err
+		}
+		keys += inGap
+	}
+	return keys, known, nil
 }
 
 // countGap counts the keys of g, a key range without a cached count. If the range around it has a large known count, it

@@ -55,7 +55,7 @@
 //	V6  The bytes of a large answer are reserved from the shared budget before they are read. A
 //	    reader that waits for the budget holds no part of it, and no scan slot.
 //	V7  rangeCounts includes a revision before that revision is published. Its counts are exact at
-//	    every revision that it answers for. At other revisions the keys are counted by a scan.
+//	    every revision that it answers for. At older revisions the history or a scan gives the count.
 //	V8  The applier enters every change into the index of keys when it publishes the change.
 //	    Scans use an entry only for the version with its mod revision.
 //	    An entry describes the newest published version of its key. A key

@@ -117,6 +117,13 @@ func (t *rangeCounts) trimDeltas() {
 	m.deltas = append([]countDelta(nil), m.deltas...)
 }
 
+// oldest returns the oldest revision for which count has an answer at the moment.
+func (t *rangeCounts) oldest() ident.Revision {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.mu.since
+}
+
 // find returns the index of the segment that contains key.
 func (t *rangeCounts) find(key string) int {
 	s := t.mu.segments

@@ -174,3 +174,62 @@ func TestCountOfAnOldRevisionScansOnce(t *testing.T) {
 		}
 	}
 }
+
+// At a revision whose deltas are forgotten, a count reads the changes since then if they are fewer than the keys.
+func TestCountOfAnOldRevisionByHistory(t *testing.T) {
+	const keys = 2000
+	w := newHarness(t, vfs.NewMem(), Options{SegmentKeys: 16})
+	w.putMany("k/a", keys)
+	all, half := command.NewInterval([]byte("k/"), []byte("k0")), command.NewInterval([]byte("k/a001000"), []byte{0})
+	type counted struct {
+		r    command.Range
+		keys int64
+	}
+	var counts []counted
+	random := rand.New(rand.NewSource(1))
+	for range 20 {
+		w.do(func(wr *Writer) {
+			for range 8 { // some keys change several times in one revision
+				key := fmt.Appendf(nil, "%s%06d", []string{"j", "k/a", "k/b"}[random.Intn(3)], 998+random.Intn(4))
+				if random.Intn(2) == 0 {
+					wr.Put(key, nil, 0)
+				} else {
+					wr.DeleteRange(command.NewInterval(key, nil), DeleteOptions{})
+				}
+			}
+		})
+		for _, iv := range []command.Interval{all, half} {
+			r := command.Range{Interval: iv, Revision: w.s.Revision()}
+			listed, _ := w.count(r)
+			r.CountOnly, r.Limit = len(counts)%3 == 0, 1
+			counts = append(counts, counted{r, listed})
+		}
+	}
+	w.put("k/c", "")
+	forget := func() { w.s.rangeCounts.publish(nil, false, w.s.Counts().LiveKeys, w.s.Revision()) }
+	check := func(maxSteps int64) {
+		t.Helper()
+		w.s.countCache = new(countCache)
+		for _, iv := range []command.Interval{all, half} {
+			w.count(command.Range{Interval: iv, CountOnly: true})
+		}
+		for _, c := range counts {
+			if got, steps := w.count(c.r); got != c.keys || steps > maxSteps {
+				t.Errorf("from %s at %d: %d keys in %d steps, want %d", c.r.Interval.Start, c.r.Revision, got, steps, c.keys)
+			}
+		}
+	}
+	forget()
+	w.put("k/d", "")
+	check(keys / 8)
+
+	// With many more changes than keys, it soon gives the history up.
+	for range 3 {
+		w.putMany("a/", keys)
+	}
+	for range 100 {
+		w.put("a", "")
+	}
+	forget()
+	check(2 * keys)
+}

@@ -76,6 +76,15 @@ func (s *scan) setBounds(lower, upper []byte) {
 	}
 }
 
+// setRevision moves a scan of the store to another published revision, whose versions its iterator must have. The scan
+// loses its position.
+func (s *scan) setRevision(rev ident.Revision) {
+	s.rev = rev
+	if s.skipper != nil {
+		s.skipper.rev = rev
+	}
+}
+
 // stepsBeforeSeek is how many versions a scan steps over before it seeks. A step costs a tenth of a seek.
 const stepsBeforeSeek = 4
 
