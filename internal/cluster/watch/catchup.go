@@ -35,6 +35,9 @@ type catchUp struct {
 	next          uint32 // number for the next change that some watcher wants
 
 	throttled bool // writers wait, so the pass is short
+
+	sweepBegan  time.Time
+	historyLeft bool // the last pass has read the history, and not to its end
 }
 
 // groupMatches holds what a pass needs and finds for one group of watchers. It is valid only for
@@ -62,6 +65,7 @@ func (h *Hub) Run(ctx context.Context) error {
 			return nil
 		}
 		work.Begin()
+		c.sweepBegan = time.Now()
 		for more := true; more; {
 			var err error
 			if more, err = c.step(ctx); err != nil {
@@ -72,20 +76,12 @@ func (h *Hub) Run(ctx context.Context) error {
 			}
 			if more {
 				work.Pause(ctx)
+				c.gather(ctx, work)
 			}
 		}
-		// Clients that fall behind together come back one after another. A pause lets them share the next pass.
-		if pause := time.Duration(len(c.all)) * gatherPerWatcher; pause > time.Millisecond {
-			throttle.Sleep(ctx, min(pause, maxGatherPause))
-		}
+		c.gatherFallen(ctx)
 	}
 }
-
-// The pause before the next pass grows with the number of lagging watchers, up to a maximum.
-const (
-	gatherPerWatcher = 2 * time.Microsecond
-	maxGatherPause   = 20 * time.Millisecond
-)
 
 // While writers wait, a pass reads fewer changes.
 const (
@@ -102,6 +98,10 @@ func (c *catchUp) step(ctx context.Context) (more bool, err error) {
 	if len(c.selected) == 0 {
 		return false, nil
 	}
+	if start < c.sweep {
+		c.sweepBegan = time.Now()
+	}
+	c.historyLeft = false
 	to, err := c.serve(ctx, start)
 	if err != nil {
 		return false, err
@@ -368,6 +368,7 @@ func (c *catchUp) fromHistory(ctx context.Context, start ident.Revision, read *c
 	if to < start {
 		return c.readLarge(ctx, view, start, read)
 	}
+	c.historyLeft = to < view.Revision()
 	h.counts.read.Add(int64(len(events)))
 	places = make([]eventRef, 0, len(events))
 	var revisions []*revision

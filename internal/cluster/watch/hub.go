@@ -76,6 +76,7 @@ type Hub struct {
 
 	counts      counts
 	catchUpWake chan struct{} // signals that the catch-up loop has work
+	resumed     atomic.Bool   // a watcher has started in the past since catchUp.gather last looked
 
 	mu struct {
 		sync.Mutex

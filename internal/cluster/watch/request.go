@@ -140,6 +140,7 @@ func (s *Stream) Watch(r Request) {
 	h.mu.Unlock()
 	s.wake()
 	if lags {
+		h.resumed.Store(true)
 		wakeup.Signal(h.catchUpWake)
 	}
 }
