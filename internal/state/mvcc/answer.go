@@ -97,7 +97,7 @@ type query struct {
 	ctx      context.Context
 	r        command.Range
 	head     ident.Revision // for the response header; it was published before the scan's iterator was opened
-	limit    int64 // at least 1
+	limit    int64          // at least 1
 	form     rowForm
 	filters  bool
 	scan     *scan
