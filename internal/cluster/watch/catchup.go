@@ -37,7 +37,8 @@ type catchUp struct {
 	throttled bool // writers wait, so the pass is short
 
 	sweepBegan  time.Time
-	historyLeft bool // the last pass has read the history, and not to its end
+	historyLeft bool      // the last pass has read the history, and not to its end
+	served      []*Stream // of the watchers that the last pass has advanced; a stream may be there several times
 }
 
 // groupMatches holds what a pass needs and finds for one group of watchers. It is valid only for
@@ -67,6 +68,7 @@ func (h *Hub) Run(ctx context.Context) error {
 		work.Begin()
 		c.sweepBegan = time.Now()
 		for more := true; more; {
+			began := time.Now()
 			var err error
 			if more, err = c.step(ctx); err != nil {
 				if ctx.Err() != nil {
@@ -75,7 +77,9 @@ func (h *Hub) Run(ctx context.Context) error {
 				return fmt.Errorf("read the history for watchers: %w", err)
 			}
 			if more {
+				took := time.Since(began)
 				work.Pause(ctx)
+				c.keepTogether(ctx, work, took)
 				c.gather(ctx, work)
 			}
 		}
@@ -92,6 +96,8 @@ const (
 // step serves the watchers that are behind with one chunk of past events. Those that have caught up become live: they
 // get further events as these are published. more reports whether there may be work for another step.
 func (c *catchUp) step(ctx context.Context) (more bool, err error) {
+	clear(c.served)
+	c.served, c.historyLeft = c.served[:0], false
 	c.takeLagging()
 	start := c.selectWatchers()
 	c.pinRing()
@@ -101,7 +107,6 @@ func (c *catchUp) step(ctx context.Context) (more bool, err error) {
 	if start < c.sweep {
 		c.sweepBegan = time.Now()
 	}
-	c.historyLeft = false
 	to, err := c.serve(ctx, start)
 	if err != nil {
 		return false, err
@@ -426,6 +431,7 @@ func (c *catchUp) deliver(places []eventRef, start, to ident.Revision, read *chu
 			b.events += len(parts[i].match)
 		}
 		s := w.stream
+		c.served = append(c.served, s)
 		s.mu.Lock()
 		if w.state == lagging && w.epoch == w.seen { // not cancelled or set back since it was selected
 			if len(parts) > 0 {

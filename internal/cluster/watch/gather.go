@@ -2,13 +2,14 @@ package watch
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"holdfast/internal/lib/throttle"
 )
 
-// A sweep over the history costs the same for one watcher as for thousands, but those that come a moment after its
-// first pass need a second sweep. So the catch-up loop waits for watchers that come in a crowd.
+// A sweep over the history costs the same for one watcher as for thousands, but those that miss one of its passes
+// need another sweep. So the catch-up loop waits a moment for watchers that are new, and for streams that still send.
 
 const (
 	resumeGap = 5 * time.Millisecond // watchers that are created within this time of each other are a crowd
@@ -25,6 +26,40 @@ func (c *catchUp) gather(ctx context.Context, work *throttle.Work) {
 		work.Begin()
 		c.sweep = 0
 	}
+}
+
+// minRoomWait is how long keepTogether may wait after a very short pass.
+const minRoomWait = time.Millisecond
+
+// keepTogether is called between two passes. If several streams have shared the last one, it waits until all have sent
+// their events, so that they share the next one too. It waits no longer than that pass took, which is what a stream
+// that falls behind costs for each pass. A slow client thus delays the others once, and then has its own passes.
+func (c *catchUp) keepTogether(ctx context.Context, work *throttle.Work, passTook time.Duration) {
+	if c.served = slices.Compact(c.served); !c.historyLeft || len(c.served) < 2 {
+		return
+	}
+	defer work.Begin()
+	timeout := time.After(max(passTook, minRoomWait))
+	for _, s := range c.served {
+		for !s.roomOrWake() {
+			select {
+			case <-c.hub.catchUpWake: // no signal is lost, because another step follows in any case
+			case <-timeout:
+				return
+			case <-ctx.Done():
+				return
+			}
+		}
+	}
+}
+
+// roomOrWake reports whether s can take a batch. If not, s wakes the catch-up loop when it can.
+func (s *Stream) roomOrWake() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	room := s.canTakeBatch()
+	s.mu.waitsForRoom = s.mu.waitsForRoom || !room
+	return room
 }
 
 // The pause of gatherFallen grows with the number of lagging watchers, up to a maximum.
