@@ -77,20 +77,40 @@ func commonPrefix(i command.Interval) []byte {
 	return i.Start[:n]
 }
 
-// sampledRevisions is how many revisions Written looks at.
-const sampledRevisions = 10_000
+const (
+	// sampledChanges is about how many changes Written looks at.
+	sampledChanges = 10_000
+	// probedRevisions is from how many revisions it estimates the number of all changes.
+	probedRevisions = 100
+)
 
 // Written counts the changes after a revision, or a sample of them if there are many. It returns the
 // revision after which they are known.
 func (s *Source) Written(ctx context.Context, prefix []byte, since ident.Revision) (*Traffic, ident.Revision, error) {
+	revisions, err := s.revisionsToSample(ctx, since)
+	if err != nil {
+		return nil, 0, err
+	}
 	t := s.Traffic(prefix)
-	from, every, err := s.View.SampleChanges(ctx, since, sampledRevisions, func(key []byte) {
+	from, every, err := s.View.SampleChanges(ctx, since, revisions, func(key []byte) {
 		t.Add(command.Interval{Shape: command.Point, Start: key}, 1)
 	})
 	for key := range t.times {
 		t.times[key] *= every
 	}
 	return t, from, err
+}
+
+// revisionsToSample returns how many of the revisions after since have about sampledChanges changes. A revision of a
+// bulk load has a hundred times as many as that of a put.
+func (s *Source) revisionsToSample(ctx context.Context, since ident.Revision) (int64, error) {
+	var probed int64
+	from, every, err := s.View.SampleChanges(ctx, since, probedRevisions, func([]byte) { probed++ })
+	if err != nil || probed == 0 {
+		return sampledChanges, err
+	}
+	revisions := int64(s.View.Revision() - from)
+	return max(sampledChanges*revisions/(probed*every), 1), nil
 }
 
 // Busiest returns at most limit keys and prefixes, those with the most accesses first. A prefix is left out if nine tenths of its

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"holdfast/internal/state/command"
+	"holdfast/internal/state/mvcc"
 )
 
 func busy(list []Busy) string {
@@ -41,7 +42,7 @@ func TestBusiest(t *testing.T) {
 // Where there are many changes, a sample of them gives about the same numbers.
 func TestBusiestOfASample(t *testing.T) {
 	w := newFixture(t)
-	for i := range 3 * sampledRevisions / 100 {
+	for i := range 3 * sampledChanges / 100 {
 		for k := range 100 {
 			key := "often"
 			if (i+k)%10 == 0 {
@@ -55,10 +56,33 @@ func TestBusiestOfASample(t *testing.T) {
 		t.Fatal(err)
 	}
 	list := traffic.Busiest([]byte("/"), 2)
-	for i, want := range []int64{27 * sampledRevisions / 10, 3 * sampledRevisions / 10} {
+	for i, want := range []int64{27 * sampledChanges / 10, 3 * sampledChanges / 10} {
 		if got := list[i].Times; got < want*8/10 || got > want*12/10 {
 			t.Errorf("%s: %d times, want about %d", list[i].Name, got, want)
 		}
+	}
+}
+
+// Large transactions do not make the sample larger, and still count in full.
+func TestBusiestOfLargeTransactions(t *testing.T) {
+	const revisions, perRevision = 400, 100
+	w := newFixture(t)
+	for i := range revisions {
+		var puts []func(*mvcc.Writer)
+		for k := range perRevision {
+			puts = append(puts, put(fmt.Sprint("bulk/", i, "-", k), "x"))
+		}
+		w.change(puts...)
+	}
+	traffic, _, err := w.source(everything).Written(t.Context(), nil, 1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if len(traffic.times) > 2*sampledChanges {
+		t.Errorf("the sample has %d keys", len(traffic.times))
+	}
+	if got, want := busy(traffic.Busiest([]byte("/"), 1)), fmt.Sprintf("bulk/ true %d, ", revisions*perRevision); got != want {
+		t.Errorf("%s, want %s", got, want)
 	}
 }
 
