@@ -25,9 +25,13 @@ func (p *Reader) pageByRevision(ctx context.Context, q query) (*page, error) {
 		return nil, nil
 	}
 	found, budget := &page{query: q}, changesPerVersion*q.limit
+	// Otherwise each page of a large deletion would spend its budget before it gives up.
+	if tooLarge, err := p.hasChanges(ctx, q.newestRevision(p.View.Revision()), budget); err != nil || tooLarge {
+		return nil, err
+	}
 	deleted := map[string]bool{} // by the last change of each key in a revision, which is its version
-	note := func(_ ident.Revision, isDeletion bool, key []byte) mvcc.Wanted {
-		if budget--; q.interval.Contains(key) {
+	note := func(revision ident.Revision, isDeletion bool, key []byte) mvcc.Wanted {
+		if budget--; q.interval.Contains(key) && !q.after.passed(key, revision) {
 			deleted[string(key)] = isDeletion
 		}
 		return mvcc.NotWanted
@@ -49,6 +53,16 @@ func (p *Reader) pageByRevision(ctx context.Context, q query) (*page, error) {
 		}
 	}
 	return found, nil
+}
+
+// hasChanges reports whether the history has at least so many changes in a revision. It reads only one of them.
+func (p *Reader) hasChanges(ctx context.Context, revision ident.Revision, count int) (has bool, err error) {
+	note := func(ident.Revision, bool, []byte) mvcc.Wanted {
+		has = true
+		return mvcc.NotWanted
+	}
+	err = p.View.EachEvent(ctx, revision, uint32(count-1), uint32(count), note, nil)
+	return has, err
 }
 
 // pageByKey fills a page from a scan of the interval's versions.
