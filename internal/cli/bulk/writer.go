@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -57,9 +58,12 @@ func (w *Write) op(options ...clientv3.OpOption) clientv3.Op {
 	return clientv3.OpPut(w.Key, w.Value, append(options, clientv3.WithLease(clientv3.LeaseID(w.Lease)))...)
 }
 
-// unchanged is the condition of the write.
+// unchanged is the condition of the write. clientv3.Compare would copy it by reflection.
 func (w *Write) unchanged() clientv3.Cmp {
-	return clientv3.Compare(clientv3.ModRevision(w.Key), "=", w.ModRevision)
+	condition := clientv3.ModRevision(w.Key)
+	c := condition.GetCompare()
+	c.Result, c.TargetUnion = pb.Compare_EQUAL, &pb.Compare_ModRevision{ModRevision: w.ModRevision}
+	return condition
 }
 
 // Writer executes keyWrites and records their revisions. It has one request under way at a time.

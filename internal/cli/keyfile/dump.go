@@ -44,7 +44,7 @@ func parseDump(text []byte, isList bool) (*File, error) {
 	if d.entries == 0 {
 		return nil, errNoKeys
 	}
-	d.Prefix = commonPrefix(d.Keys)
+	d.Prefix = commonPrefix(d.Entries)
 	return d.File, nil
 }
 
@@ -57,12 +57,12 @@ func beginsWithEtcdEntry(list []byte) bool {
 	return first.ModRevision != nil
 }
 
-func commonPrefix(keys []string) (prefix string) {
-	for i, key := range keys {
+func commonPrefix(entries []Entry) (prefix string) {
+	for i, e := range entries {
 		if i == 0 {
-			prefix = key
+			prefix = e.Key
 		}
-		for !strings.HasPrefix(key, prefix) {
+		for !strings.HasPrefix(e.Key, prefix) {
 			prefix = prefix[:len(prefix)-1]
 		}
 	}

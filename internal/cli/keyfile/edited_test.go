@@ -40,11 +40,11 @@ func TestEditedDump(t *testing.T) {
 	f, err := Parse(dump(first,
 		`{"key":"L2I=","create_revision":3,"mod_revision":3,"version":1}`, // as etcdctl writes an empty value
 		`{"key":"L2M=","mod_revision":1,"value":"Mw=="}`))
-	if want := map[string]string{"/a": "1", "/b": "", "/c": "3"}; err != nil || !maps.Equal(f.Values, want) {
+	if want := map[string]string{"/a": "1", "/b": "", "/c": "3"}; err != nil || !maps.Equal(valuesOf(f), want) {
 		t.Errorf("got %+v, %v", f, err)
 	}
 	f, err = Parse([]byte(`[{"LockIndex":1,"Key":"a","Flags":0,"CreateIndex":3,"ModifyIndex":4}]`))
-	if err != nil || !maps.Equal(f.Values, map[string]string{"a": ""}) {
+	if err != nil || !maps.Equal(valuesOf(f), map[string]string{"a": ""}) {
 		t.Errorf("an answer of Consul's API without its null: got %+v, %v", f, err)
 	}
 }
@@ -84,7 +84,7 @@ func TestFieldsAroundTheList(t *testing.T) {
 		`{"header":{},"deleted":"1","prevKvs":A}`,
 	} {
 		f, err := Parse([]byte(lists.Replace(text)))
-		if err != nil || !maps.Equal(f.Values, map[string]string{"/a": "1"}) {
+		if err != nil || !maps.Equal(valuesOf(f), map[string]string{"/a": "1"}) {
 			t.Errorf("%s: got %+v, %v", text, f, err)
 		}
 	}

@@ -41,7 +41,7 @@ func TestCutExportIsRefused(t *testing.T) {
 		whole := bytes.TrimSpace(encode(t, values, asJSON))
 		for n := range len(whole) {
 			if f, err := Parse(whole[:n]); err == nil {
-				t.Fatalf("got %q from\n%s", f.Values, whole[:n])
+				t.Fatalf("got %q from\n%s", valuesOf(f), whole[:n])
 			}
 		}
 	}
@@ -50,7 +50,7 @@ func TestCutExportIsRefused(t *testing.T) {
 		whole + "  /c: d\n":     2,
 		"---\n# ours\n" + whole: 1,
 	} {
-		if f, err := Parse([]byte(edited)); err != nil || len(f.Values) != keys {
+		if f, err := Parse([]byte(edited)); err != nil || len(valuesOf(f)) != keys {
 			t.Errorf("got %+v, %v from\n%s", f, err, edited)
 		}
 	}
@@ -73,7 +73,7 @@ func TestExportIsTextForEveryParser(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got, err := Parse(passed); err != nil || !maps.Equal(got.Values, values) {
+	if got, err := Parse(passed); err != nil || !maps.Equal(valuesOf(got), values) {
 		t.Errorf("after a parser of YAML 1.1: %+v, %v", got, err)
 	}
 }
@@ -115,7 +115,7 @@ func TestReadCompressed(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, file := range []string{text, packed.String()} {
-		if f, err := Read(strings.NewReader(file)); err != nil || !strings.HasSuffix(f.Values["/a"], "mustard") {
+		if f, err := Read(strings.NewReader(file)); err != nil || !strings.HasSuffix(valuesOf(f)["/a"], "mustard") {
 			t.Errorf("got %+v, %v", f, err)
 		}
 	}

@@ -99,7 +99,7 @@ func (d *etcdDump) finish() error {
 	if d.leased > 0 {
 		d.warn("left out %s with a lease, because such keys would never expire.", shell.Count(d.leased, "key"))
 	}
-	d.MayBeKeysOnly = !d.hasValue && len(d.Keys) > 0
+	d.MayBeKeysOnly = !d.hasValue && len(d.Entries) > 0
 	return nil
 }
 

@@ -42,21 +42,24 @@ const Formats = `load reads the YAML or JSON of "holdfast export", and the JSON 
 //	base64Keys:          # keys that are not text
 //	  L2FwcC//: blue
 type File struct {
-	Prefix string
-	Values map[string]string
-	Keys   []string // of Values, in the order of the file
+	Prefix  string
+	Entries []Entry // in the order of the file
 
 	Foreign  bool     // etcdctl or Consul wrote the file, so Prefix is only what its keys have in common
-	Warnings []string // about what Values lacks
+	Warnings []string // about what Entries lacks
 	size     int      // of the keys and values that were parsed
 	maxKeys  int64
+	keys     map[string]bool // of Entries; nil while they are in order
 
 	// MayBeKeysOnly says that etcdctl wrote the file, and that no key has a value. It writes the same for empty values
 	// and with --keys-only.
 	MayBeKeysOnly bool
 }
 
-func newFile() *File { return &File{Values: map[string]string{}, maxKeys: maxEntries()} }
+// Entry is a key with its value.
+type Entry struct{ Key, Value string }
+
+func newFile() *File { return &File{maxKeys: maxEntries()} }
 
 // IsText reports whether an editor can show and save s unchanged.
 func IsText(s string) bool {
@@ -201,18 +204,35 @@ var errTwice = errors.New("it is there twice")
 // set adds one key to f.
 func (f *File) set(key, value string) error {
 	f.size += len(key) + len(value)
-	switch _, twice := f.Values[key]; {
-	case twice:
+	switch {
+	case f.has(key):
 		return errTwice
 	case key == "" || !strings.HasPrefix(key, f.Prefix):
 		return fmt.Errorf("it must begin with the prefix %q, and must not be empty", f.Prefix)
-	case int64(len(f.Keys)) == f.maxKeys:
+	case int64(len(f.Entries)) == f.maxKeys:
 		return tooManyEntries(f.maxKeys)
 	case f.size > MaxBytes:
 		return fmt.Errorf("with the aliases written out, the file is larger than %d MiB: split it", MaxBytes>>20)
 	}
-	f.Values[key], f.Keys = value, append(f.Keys, key)
+	if f.Entries = append(f.Entries, Entry{key, value}); f.keys != nil {
+		f.keys[key] = true
+	}
 	return nil
+}
+
+// has reports whether f has a key. The keys of an export are in order, and so need no map. One with a million keys
+// outgrows the processor's caches.
+func (f *File) has(key string) bool {
+	if f.keys == nil {
+		if len(f.Entries) == 0 || f.Entries[len(f.Entries)-1].Key < key {
+			return false
+		}
+		f.keys = make(map[string]bool, len(f.Entries))
+		for _, e := range f.Entries {
+			f.keys[e.Key] = true
+		}
+	}
+	return f.keys[key]
 }
 
 func decodeBase64(text string) (string, error) {

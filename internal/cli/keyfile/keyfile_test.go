@@ -25,22 +25,22 @@ func TestKeyFileRoundTrip(t *testing.T) {
 		},
 	}
 	for i := range 1500 {
-		want := File{Values: map[string]string{}}
+		want := map[string]string{}
 		for range r.IntN(5) {
-			want.Values[servertest.AwkwardText(r)] = servertest.AwkwardText(r)
+			want[servertest.AwkwardText(r)] = servertest.AwkwardText(r)
 		}
-		delete(want.Values, "")
+		delete(want, "")
 		if i%50 == 0 { // YAML needs another syntax for a long name
-			want.Values[strings.Repeat("k", 990+r.IntN(50))+servertest.AwkwardText(r)] = servertest.AwkwardText(r)
+			want[strings.Repeat("k", 990+r.IntN(50))+servertest.AwkwardText(r)] = servertest.AwkwardText(r)
 		}
-		written := encode(t, want.Values, i%3 == 0)
+		written := encode(t, want, i%3 == 0)
 		for name, save := range editors {
 			text, err := ReadAllText(bytes.NewReader(save(string(written))), MaxBytes)
 			if err != nil {
 				t.Fatal(err)
 			}
-			if got, err := Parse(text); err != nil || !maps.Equal(got.Values, want.Values) {
-				t.Fatalf("%s: got %+v, %v; want %q from\n%s", name, got, err, want.Values, written)
+			if got, err := Parse(text); err != nil || !maps.Equal(valuesOf(got), want) {
+				t.Fatalf("%s: got %+v, %v; want %q from\n%s", name, got, err, want, written)
 			}
 		}
 	}
@@ -63,7 +63,7 @@ func TestKeyFileAsTyped(t *testing.T) {
 		`{"prefix": "/", "keys": {"\/a": 1.50}}`:                   "1.50",
 		"{\t\"prefix\":\"\",\"keys\":{\"/a\":\"\\ud83d\\ude00\"}}": "😀",
 	} {
-		if got, err := Parse([]byte(text)); err != nil || len(got.Values) != 1 || got.Values["/a"] != want {
+		if got, err := Parse([]byte(text)); err != nil || len(valuesOf(got)) != 1 || valuesOf(got)["/a"] != want {
 			t.Errorf("%s: got %+v, %v", text, got, err)
 		}
 	}
@@ -107,4 +107,24 @@ func FuzzKeyFile(f *testing.F) {
 	f.Add([]byte("prefix: /\nkeys:\n  /a: &x {base64: AA==}\n  /b: *x"))
 	f.Add([]byte(`{"prefix":"","keys":{"a":[1]}}`))
 	f.Fuzz(func(_ *testing.T, text []byte) { _, _ = Parse(text) })
+}
+
+func valuesOf(f *File) map[string]string {
+	values := map[string]string{}
+	for _, e := range f.Entries {
+		values[e.Key] = e.Value
+	}
+	return values
+}
+
+// TestRepeatedKeyInAnyOrder: a key is refused the second time, whether or not the keys before it are in order.
+func TestRepeatedKeyInAnyOrder(t *testing.T) {
+	for _, keys := range []string{"aa", "abca", "abcc", "bacc", "baca", "bacb"} {
+		f := newFile()
+		for i, key := range strings.Split(keys, "") {
+			if err := f.set(key, "v"); (err != nil) != (i == len(keys)-1) {
+				t.Errorf("key %d of %s: %v", i, keys, err)
+			}
+		}
+	}
 }

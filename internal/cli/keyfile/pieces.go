@@ -142,8 +142,8 @@ func lastValue(mapping *yaml.Node, name string) *yaml.Node {
 func (f *File) merge(pieces []*File) error {
 	for _, piece := range pieces {
 		f.Prefix = piece.Prefix
-		for _, key := range piece.Keys {
-			if err := f.set(key, piece.Values[key]); err != nil {
+		for _, e := range piece.Entries {
+			if err := f.set(e.Key, e.Value); err != nil {
 				return err
 			}
 		}

@@ -2,7 +2,6 @@ package keyfile
 
 import (
 	"maps"
-	"slices"
 	"strings"
 	"testing"
 
@@ -27,11 +26,10 @@ func inPieces(t *testing.T, text string, size int) bool {
 	}
 	want, err := parseWhole(text)
 	if err != nil {
-		t.Fatalf("pieces of %d bytes give %q, but the whole gives %v:\n%s", size, got.Values, err, text)
+		t.Fatalf("pieces of %d bytes give %q, but the whole gives %v:\n%s", size, valuesOf(got), err, text)
 	}
-	sameKeys := slices.Equal(slices.Sorted(slices.Values(got.Keys)), slices.Sorted(maps.Keys(want.Values)))
-	if got.Prefix != want.Prefix || !sameKeys || !maps.Equal(got.Values, want.Values) {
-		t.Fatalf("pieces of %d bytes give %q, but the whole gives %q:\n%s", size, got.Values, want.Values, text)
+	if got.Prefix != want.Prefix || len(got.Entries) != len(want.Entries) || !maps.Equal(valuesOf(got), valuesOf(want)) {
+		t.Fatalf("pieces of %d bytes give %q, but the whole gives %q:\n%s", size, valuesOf(got), valuesOf(want), text)
 	}
 	return true
 }

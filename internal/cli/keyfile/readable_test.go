@@ -21,7 +21,7 @@ func TestReadableDump(t *testing.T) {
 		t.Errorf("a value that is no base64: %v", err)
 	}
 	f, err := Parse([]byte(`{"header":{},"kvs":[` + readable + `,{"key":"/wA=","mod_revision":3,"value":"Yg=="}]}`))
-	if err != nil || f.Values["\xff\x00"] != "b" {
+	if err != nil || valuesOf(f)["\xff\x00"] != "b" {
 		t.Errorf("a dump with binary keys: %+v, %v", f, err)
 	}
 }

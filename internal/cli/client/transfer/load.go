@@ -9,7 +9,6 @@ import (
 	"io/fs"
 	"math"
 	"os"
-	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -196,8 +195,7 @@ func (l *loading) readFile(path string) (planner, error) {
 	for _, warning := range file.Warnings {
 		cmdline.Warn(l.cmd, "%s", warning)
 	}
-	slices.Sort(file.Keys) // those of an export are in order, which is much cheaper than sorting the keys of a map
-	return &wantedKeys{prefix: file.Prefix, values: file.Values, keys: file.Keys, prune: l.prune}, nil
+	return &wantedKeys{prefix: file.Prefix, entries: sortedByKey(file.Entries), prune: l.prune}, nil
 }
 
 func readKeyFile(stdin io.Reader, path string) (*keyfile.File, error) {

@@ -6,14 +6,15 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"fmt"
-	"maps"
 	"slices"
+	"strings"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"holdfast/internal/cli/bulk"
 	"holdfast/internal/cli/cmdline"
 	"holdfast/internal/cli/keydir"
+	"holdfast/internal/cli/keyfile"
 	"holdfast/internal/cli/plans"
 	"holdfast/internal/lib/slots"
 )
@@ -107,16 +108,33 @@ func (p *loadPlan) name() string {
 
 // wantedKeys is what a file or a folder asks of a prefix.
 type wantedKeys struct {
-	prefix string
-	values map[string]string
-	keys   []string // of values, in order
-	prune  bool     // other keys are deleted, unless they have a lease or belong to a lock
+	prefix  string
+	entries []keyfile.Entry // in the order of their keys
+	prune   bool            // other keys are deleted, unless they have a lease or belong to a lock
 
 	tree *keydir.Tree // nil for a file
 }
 
 func newWantedKeys(prefix string, values map[string]string, prune bool) *wantedKeys {
-	return &wantedKeys{prefix: prefix, values: values, keys: slices.Sorted(maps.Keys(values)), prune: prune}
+	entries := make([]keyfile.Entry, 0, len(values))
+	for key, value := range values {
+		entries = append(entries, keyfile.Entry{Key: key, Value: value})
+	}
+	return &wantedKeys{prefix: prefix, entries: sortedByKey(entries), prune: prune}
+}
+
+// sortedByKey sorts entries in place, and returns them.
+func sortedByKey(entries []keyfile.Entry) []keyfile.Entry {
+	slices.SortFunc(entries, func(a, b keyfile.Entry) int { return strings.Compare(a.Key, b.Key) })
+	return entries
+}
+
+func (w *wantedKeys) keys() []string {
+	keys := make([]string, len(w.entries))
+	for i, e := range w.entries {
+		keys[i] = e.Key
+	}
+	return keys
 }
 
 // plan compares the stored keys with the wanted ones. It reads the whole prefix if it must know the other keys, or if
@@ -131,26 +149,26 @@ func (w *wantedKeys) plan(ctx context.Context, r bulk.Reader) (*loadPlan, error)
 	if w.tree != nil {
 		p.noteTree(w.tree)
 	}
-	p.changes = make([]change, 0, max(0, len(w.keys)-int(stored))) // at least so many keys are created
+	p.changes = make([]change, 0, max(0, len(w.entries)-int(stored))) // at least so many keys are created
 
-	rest, found := w.keys, 0 // the wanted keys that the read has not reached, and those that exist
+	rest, found := w.entries, 0 // the wanted keys that the read has not reached, and those that exist
 	createUpTo := func(end []byte) {
-		for ; len(rest) > 0 && (end == nil || rest[0] < string(end)); rest = rest[1:] {
-			p.add(rest[0], nil, w.values[rest[0]], 0)
+		for ; len(rest) > 0 && (end == nil || rest[0].Key < string(end)); rest = rest[1:] {
+			p.add(rest[0].Key, nil, rest[0].Value, 0)
 		}
 	}
 	visit := func(kv *mvccpb.KeyValue) error {
-		if createUpTo(kv.Key); len(rest) == 0 || rest[0] != string(kv.Key) {
+		if createUpTo(kv.Key); len(rest) == 0 || rest[0].Key != string(kv.Key) {
 			return w.planOther(p, kv)
 		}
+		w.planListed(p, kv, rest[0].Value)
 		rest, found = rest[1:], found+1
-		w.planListed(p, kv)
 		return nil
 	}
-	if needsAll || !p.onlyOwnKeys && stored <= 2*int64(len(w.keys)) {
+	if needsAll || !p.onlyOwnKeys && stored <= 2*int64(len(w.entries)) {
 		err = r.EachWithPrefix(ctx, w.prefix, revision, visit)
 	} else {
-		p.revision, err = r.EachOf(ctx, w.keys, revision, visit)
+		p.revision, err = r.EachOf(ctx, w.keys(), revision, visit)
 	}
 	if err != nil {
 		return nil, err
@@ -163,8 +181,8 @@ func (w *wantedKeys) plan(ctx context.Context, r bulk.Reader) (*loadPlan, error)
 }
 
 // planListed plans for a stored key that has a wanted value.
-func (w *wantedKeys) planListed(p *loadPlan, kv *mvccpb.KeyValue) {
-	value, lease := w.values[string(kv.Key)], kv.Lease
+func (w *wantedKeys) planListed(p *loadPlan, kv *mvccpb.KeyValue, value string) {
+	lease := kv.Lease
 	if w.tree != nil { // with the lease of a temporary override, the key would expire although it has a file
 		lease = 0
 	}
