@@ -4,8 +4,8 @@ import (
 	"bytes"
 	"encoding/base64"
 	"io"
-	"regexp"
 	"strings"
+	"unicode"
 	"unicode/utf8"
 
 	"go.yaml.in/yaml/v3"
@@ -156,8 +156,16 @@ func putUnlessEmpty(mapping *yaml.Node, name string, value *yaml.Node) {
 	}
 }
 
-// simple matches the texts that need no quotes in a preview. In a file, the encoder also quotes those like 007.
-var simple = regexp.MustCompile(`^[\pL\pN/_][\pL\pN/_.@-]*$`)
+// isSimple reports whether a text needs no quotes in a preview. In a file, the encoder also quotes those like 007.
+func isSimple(s string) bool {
+	for i, r := range s {
+		mayBegin := unicode.IsLetter(r) || unicode.IsNumber(r) || r == '/' || r == '_'
+		if !mayBegin && (i == 0 || !strings.ContainsRune(".@-", r)) {
+			return false
+		}
+	}
+	return s != ""
+}
 
 // text returns a node for any bytes. Double quotes have escapes, so an editor or git cannot change what they hold.
 func text(s string) *yaml.Node {
@@ -165,7 +173,7 @@ func text(s string) *yaml.Node {
 	switch {
 	case !utf8.ValidString(s) || strings.ContainsRune(s, utf8.RuneError): // Read takes that for a wrong encoding
 		n.Tag, n.Value = "!!binary", base64.StdEncoding.EncodeToString([]byte(s))
-	case !simple.MatchString(s):
+	case !isSimple(s):
 		n.Style = yaml.DoubleQuotedStyle
 	}
 	return n

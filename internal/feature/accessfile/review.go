@@ -56,12 +56,12 @@ func (p *Plan) Review() Review {
 	for _, name := range distinct(roles) {
 		r.add("role", name, roleLines(p.before.Role(name)), roleLines(p.after.Role(name)))
 	}
+	gained, lost := newGains(p.before, p.after), newGains(p.after, p.before)
 	for _, name := range distinct(append(p.before.Users(), p.NewUsers()...)) {
 		if p.before.User(name) == p.after.User(name) { // a user is replaced if it or one of its roles changes
 			continue
 		}
-		before, after := rightsOf(p.before, name), rightsOf(p.after, name)
-		if a := (Access{name, after.beyond(before), before.beyond(after)}); len(a.Gains)+len(a.Loses) > 0 {
+		if a := (Access{name, gained.ofUser(name), lost.ofUser(name)}); len(a.Gains)+len(a.Loses) > 0 {
 			r.Access = append(r.Access, a)
 		}
 	}
@@ -144,56 +144,10 @@ func describe(p command.Permission) string {
 
 // Quote returns a name or a key for a line of a preview.
 func Quote(s string) string {
-	if simple.MatchString(s) {
+	if isSimple(s) {
 		return s
 	}
 	return strconv.Quote(s)
-}
-
-// rights is what a user may do.
-type rights struct {
-	root        bool
-	read, write command.Spans
-}
-
-func rightsOf(s *auth.Snapshot, name string) (r rights) {
-	if s.IsRoot(name) {
-		all := command.Spans{}.Add(allKeys)
-		return rights{true, all, all}
-	}
-	if u := s.User(name); u != nil {
-		r.read, r.write = u.Keys()
-	}
-	return r
-}
-
-// beyond describes the rights that r has and other lacks.
-func (r rights) beyond(other rights) []string {
-	if r.root && !other.root {
-		return []string{"the role root"}
-	}
-	lines := []string{}
-	read, write := r.read.Without(other.read), r.write.Without(other.write)
-	onlyRead := read.Without(write)
-	for t, spans := range []command.Spans{
-		command.Read: onlyRead, command.Write: write.Without(read), command.ReadWrite: read.Without(onlyRead),
-	} {
-		for _, span := range spans {
-			lines = append(lines, describe(command.Permission{Type: command.PermissionType(t), Interval: keysOf(span)}))
-		}
-	}
-	return lines
-}
-
-// keysOf is the reverse of Spans.Add.
-func keysOf(span command.KeySpan) command.Interval {
-	keys := command.Interval{Shape: command.Span, Start: []byte(span.Start), End: []byte(span.End)}
-	if span.Open {
-		keys.Shape, keys.End = command.From, nil
-	} else if span.End == span.Start+"\x00" {
-		keys.Shape, keys.End = command.Point, nil
-	}
-	return keys
 }
 
 func (p *Plan) notes() []string {
@@ -223,12 +177,20 @@ func (p *Plan) notes() []string {
 			}
 		}
 	}
+	reached := map[string]command.Spans{} // by role
+	for _, name := range p.after.Roles() {
+		read, _ := p.after.Role(name).Keys()
+		reached[name] = common(read, added)
+	}
 	for _, name := range p.after.Users() {
-		read, _ := p.after.User(name).Keys()
-		others := rights{read: common(read, added).Without(p.file.users[name].ownKeys())}
+		var read command.Union
+		for _, role := range p.after.User(name).Roles {
+			read = append(read, reached[role])
+		}
+		others := rights{read: read.Merged().Without(p.file.users[name].ownKeys())}
 		if len(others.read) > 0 && !p.after.IsRoot(name) {
 			note("The user %s can read keys of a new tenant: %s.", Quote(name),
-				strings.Join(others.beyond(rights{}), ", "))
+				strings.Join(others.lines(), ", "))
 		}
 	}
 	return notes

@@ -103,7 +103,7 @@ func (s *Snapshot) Readable(id Identity) (command.Spans, error) {
 	case u.root:
 		return everything, nil
 	}
-	return u.read, nil
+	return u.readable(), nil
 }
 
 // keyUser returns the user for a request that is checked against key permissions. id.Revision is the auth revision at
@@ -216,7 +216,7 @@ func (u *User) mayBranch(branch []command.Op, attached AttachedKeys) bool {
 
 // mayAttached decides about a lease by the keys that are attached to it. A user who could attach
 // another key to the lease, or renew or revoke it, controls the life of all of them.
-func (u *User) mayAttached(id ident.LeaseID, attached AttachedKeys, permitted command.Spans) bool {
+func (u *User) mayAttached(id ident.LeaseID, attached AttachedKeys, permitted command.Union) bool {
 	if attached == nil {
 		return true
 	}

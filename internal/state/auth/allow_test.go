@@ -20,6 +20,7 @@ func smallWorld(r *rand.Rand) (*Snapshot, AttachedKeys) {
 			role.Permissions = append(role.Permissions, *p)
 		}
 	}
+	role.resolve()
 	s.roles["r"] = role
 	u := &User{Name: "u", Roles: []string{"r"}}
 	s.resolve(u)
@@ -176,12 +177,13 @@ func bigUser(t testing.TB) (*Snapshot, *command.Put) {
 		key := []byte{'k', byte(i >> 8), byte(i)}
 		role.Permissions = append(role.Permissions, command.Permission{Type: command.ReadWrite, Interval: command.NewInterval(key, nil)})
 	}
+	role.resolve()
 	s.roles["r"] = role
 	u := &User{Name: "u", Roles: []string{"r"}}
 	s.resolve(u)
 	s.users["u"] = u
-	if len(u.write) != 1000 {
-		t.Fatalf("%d spans", len(u.write))
+	if len(u.write.Merged()) != 1000 {
+		t.Fatalf("%d spans", len(u.write.Merged()))
 	}
 	return s, &command.Put{Key: []byte{'k', 1, 77}}
 }

@@ -98,6 +98,7 @@ func (s *Store) putRole(r *Role) {
 
 // storeRole is putRole for a caller that computes the permissions itself.
 func (s *Store) storeRole(r *Role) {
+	r.resolve()
 	s.editable().roles[r.Name] = r
 	s.w.SetAuth(roleKey(r.Name), encodeRole(r))
 }

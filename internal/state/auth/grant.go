@@ -20,26 +20,22 @@ func (s *Snapshot) Grant(name string, write bool, keys command.Interval) (Grant,
 	case u.root:
 		return Grant{Allowed: true, Roles: []string{Root}}, nil
 	}
-	spans := func(u *User) command.Spans {
-		if write {
-			return u.write
-		}
-		return u.read
-	}
 	var whole, parts []string
 	for _, role := range u.Roles {
-		alone := &User{Roles: []string{role}}
-		s.resolve(alone)
-		if spans(alone).Cover(keys) {
+		spans, writable := s.roles[role].Keys()
+		if write {
+			spans = writable
+		}
+		if spans.Cover(keys) {
 			whole = append(whole, role)
-		} else if spans(alone).Overlap(keys) {
+		} else if spans.Overlap(keys) {
 			parts = append(parts, role)
 		}
 	}
 	switch {
 	case len(whole) > 0:
 		return Grant{Allowed: true, Roles: whole}, nil
-	case spans(u).Cover(keys):
+	case write && u.write.Cover(keys), !write && u.read.Cover(keys):
 		return Grant{Allowed: true, Roles: parts, Together: true}, nil
 	}
 	return Grant{Partly: len(parts) > 0}, nil

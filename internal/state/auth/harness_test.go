@@ -64,7 +64,7 @@ func describe(s *Store) string {
 	for _, name := range users.Users() {
 		u := users.User(name)
 		text += fmt.Sprintf("user %q %x no password %v since %d roles %q root %v read %v write %v\n",
-			u.Name, u.Hash, u.NoPassword, u.Since, u.Roles, u.root, u.read, u.write)
+			u.Name, u.Hash, u.NoPassword, u.Since, u.Roles, u.root, u.read.Merged(), u.write.Merged())
 	}
 	for _, name := range users.Roles() {
 		text += fmt.Sprintf("role %q", name)

@@ -264,7 +264,7 @@ func checkPermissions(t *testing.T, s *Snapshot, m *model, r *rand.Rand) {
 		}
 		for _, side := range []struct {
 			wanted command.PermissionType
-			spans  command.Spans
+			spans  command.Union
 		}{{command.Read, u.read}, {command.Write, u.write}} {
 			for range 6 {
 				i := command.NewInterval([]byte(probes[r.IntN(len(probes))]), []byte(modelEnds[r.IntN(len(modelEnds))]))

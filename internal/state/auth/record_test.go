@@ -71,7 +71,7 @@ func TestGoldenRecords(t *testing.T) {
 	if text.String() != string(want) {
 		t.Errorf("the records are\n%s, want\n%s", text.String(), want)
 	}
-	if s := reopened(t, r); !s.Snapshot().Enabled() || s.Tokens() != 1 || len(s.Snapshot().User("host").write) != 2 {
+	if s := reopened(t, r); !s.Snapshot().Enabled() || s.Tokens() != 1 || len(s.Snapshot().User("host").write.Merged()) != 2 {
 		t.Errorf("read again they are\n%s", describe(s))
 	}
 }

@@ -22,13 +22,16 @@ type User struct {
 	Credentials Credentials // the zero value, unless the user has had a rotation or was added without a credential
 
 	root        bool
-	read, write command.Spans
+	read, write command.Union
+	readable    func() command.Spans // read, merged at the first call
 }
 
 // Role is a role. It is immutable; a change creates a new Role.
 type Role struct {
 	Name        string
 	Permissions []command.Permission // ordered by key, and for the same key in the order of the grants
+
+	read, write command.Spans
 }
 
 // Snapshot has the users, roles, permissions and tenants at one auth revision, the counter of their changes. It is
@@ -98,43 +101,4 @@ func (u *User) HasPassword() bool { return !u.NoPassword && len(u.Hash) > 0 }
 func (u *User) HasRole(role string) bool {
 	_, found := slices.BinarySearch(u.Roles, role)
 	return found
-}
-
-// Keys returns the keys that the permissions of u's roles let it read and write. The role root is not among them. The
-// caller must not change the results.
-func (u *User) Keys() (read, write command.Spans) { return u.read, u.write }
-
-// resolve computes the permissions of u from its roles. No reader may have u yet.
-func (s *Snapshot) resolve(u *User) {
-	u.root = u.HasRole(Root)
-	var read, write command.Spans
-	for _, name := range u.Roles {
-		role := s.roles[name]
-		if role == nil {
-			continue
-		}
-		for _, p := range role.Permissions {
-			if len(p.Interval.Start) == 0 {
-				continue // an empty interval permits nothing
-			}
-			if p.Type == command.Read || p.Type == command.ReadWrite {
-				read = read.Add(p.Interval)
-			}
-			if p.Type == command.Write || p.Type == command.ReadWrite {
-				write = write.Add(p.Interval)
-			}
-		}
-	}
-	u.read, u.write = slices.Clip(read.Normalize()), slices.Clip(write.Normalize())
-}
-
-// resolveUsersOf computes the permissions of all users with a changed role again.
-func (s *Snapshot) resolveUsersOf(changed func(role string) bool) {
-	for name, u := range s.users {
-		if slices.ContainsFunc(u.Roles, changed) {
-			next := *u
-			s.resolve(&next)
-			s.users[name] = &next
-		}
-	}
 }

@@ -65,7 +65,9 @@ func (s *Store) load(snapshot *Snapshot, key, value []byte) (err error) {
 	case 'u':
 		snapshot.users[name], err = decodeUser(name, value)
 	case 'r':
-		snapshot.roles[name], err = decodeRole(name, value)
+		if snapshot.roles[name], err = decodeRole(name, value); err == nil {
+			snapshot.roles[name].resolve()
+		}
 	case 'n':
 		snapshot.tenants[name], err = decodeTenant(name, value)
 	case 'c':

@@ -59,7 +59,7 @@ func (s *Snapshot) IsConfined(name string) bool { return s.tenants[name] != nil 
 // HasAccess reports whether the user of t may read and write all keys under its prefix.
 func (s *Snapshot) HasAccess(t *Tenant) bool {
 	u := s.users[t.Name]
-	return u != nil && (u.root || u.mayReadAndWrite(t.Keys()))
+	return u != nil && (u.root || u.read.Cover(t.Keys()) && u.write.Cover(t.Keys()))
 }
 
 // WritesBeyondPrefix reports whether the user of t may write a key that is not under its prefix.
@@ -69,10 +69,6 @@ func (s *Snapshot) WritesBeyondPrefix(t *Tenant) bool {
 	return s.IsRoot(t.Name) || slices.ContainsFunc(s.users[t.Name].Roles, func(name string) bool {
 		return s.roles[name] != nil && slices.ContainsFunc(s.roles[name].Permissions, beyond)
 	})
-}
-
-func (u *User) mayReadAndWrite(keys command.Interval) bool {
-	return u.read.Cover(keys) && u.write.Cover(keys)
 }
 
 // AllowLease returns ErrPermissionDenied unless the named user may see and use a lease with this owner (A10). A lease
@@ -198,9 +194,8 @@ func (s *Snapshot) checkRole(t *Tenant) error {
 
 // roleCovers reports whether the role of t alone allows reading and writing its prefix.
 func (s *Snapshot) roleCovers(t *Tenant) bool {
-	alone := &User{Roles: []string{t.Name}}
-	s.resolve(alone)
-	return alone.mayReadAndWrite(t.Keys())
+	read, write := s.roles[t.Name].Keys()
+	return read.Cover(t.Keys()) && write.Cover(t.Keys())
 }
 
 // otherUserOfRole returns the first user who has a role and not its name, or "".

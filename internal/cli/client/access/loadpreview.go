@@ -1,6 +1,8 @@
 package access
 
 import (
+	"bufio"
+	"cmp"
 	"fmt"
 	"strings"
 
@@ -61,7 +63,8 @@ func (l *loading) report(p *reviewed, result output.Object, summary, advice stri
 	if output.WantsJSON(l.cmd) {
 		return output.ResultIfJSON(l.cmd, result)
 	}
-	w := &terminal.Writer{Out: l.cmd.OutOrStdout()}
+	out := bufio.NewWriter(l.cmd.OutOrStdout()) // a role of many users makes a line for each user and permission
+	w := &terminal.Writer{Out: out}
 	each := func(lead string, lines []string) {
 		for _, line := range lines {
 			w.Printf("%s%s\n", lead, line)
@@ -88,7 +91,7 @@ func (l *loading) report(p *reviewed, result output.Object, summary, advice stri
 	}
 	w.Printf(summary, created, p.count("change"), p.count("delete"))
 	w.Printf("%s", advice)
-	return w.Err
+	return cmp.Or(w.Err, out.Flush())
 }
 
 // maxKeptNames is how many of the entries that stay are named.
