@@ -47,7 +47,7 @@ func TestTinyRun(t *testing.T) {
 
 // withoutRow has the commands that the benchmark leaves out, by the reason.
 var withoutRow = map[string]string{
-	"it works on neither keys nor files": "alarm auth can completion console downgrade member migrate move-leader role " +
+	"it works on neither keys nor files": "alarm can completion console downgrade member migrate move-leader " +
 		"upgrade user version",
 	"it is a server, or tells one what to do": "dev follow gateway grpc-proxy recover serve",
 	"it is a benchmark itself":                "check",
@@ -115,7 +115,7 @@ func TestGrowthIsMarked(t *testing.T) {
 		want string
 	}{
 		{"load", cost{cpu: 11 * time.Second, peak: 500 << 20}, ""},
-		{"load", cost{cpu: 10 * time.Second, memberCPU: 30 * time.Second, peak: 500 << 20}, "TIME GROWS"},
+		{"load", cost{cpu: 10 * time.Second, memberCPU: 12 * time.Second, peak: 500 << 20}, "TIME GROWS, FAILED"},
 		{"load", cost{cpu: 16 * time.Second, peak: 500 << 20}, "TIME GROWS"},
 		{"load", cost{cpu: 100 * time.Second, peak: 500 << 20}, "TIME GROWS, FAILED"},
 		{"export", cost{cpu: 10 * time.Second, peak: 60 << 20}, ""},

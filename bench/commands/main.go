@@ -3,7 +3,7 @@
 //	B1  Each input runs at two sizes a factor of ten apart, each time at a new member.
 //	B2  A row counts only if its output shows that it has done its job. Otherwise the run fails.
 //	B3  A row that etcdctl or etcdutl has also runs with that program, at an etcd with the same keys.
-//	B4  A row is marked if its CPU time or memory grows faster than its job, and fails the run if it grows much faster.
+//	B4  A row is marked if its CPU time or memory grows faster than its job, and fails the run if it grows twice as fast.
 //	    Times depend on what else the machine does, so a missed aim is only printed.
 //
 // Use: go run -C bench ./commands -help
@@ -78,7 +78,7 @@ func run(ctx context.Context, names []string, pattern string, scale float64, etc
 		}
 	}
 	if failed > 0 {
-		return fmt.Errorf("rows that grow much faster than their job: %d", failed)
+		return fmt.Errorf("rows that grow twice as fast as their job: %d", failed)
 	}
 	return nil
 }

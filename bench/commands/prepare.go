@@ -9,6 +9,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"holdfast/bench/usage"
 	"holdfast/internal/lib/throttle"
 	"holdfast/internal/testkit/launch"
 )
@@ -26,7 +27,11 @@ func (t *trial) prepareRow(r row) (err error) {
 	if err != nil || r.prepare == nil {
 		return err
 	}
-	return r.prepare(t)
+	if err := r.prepare(t); err != nil || !t.member.Running() {
+		return err
+	}
+	_, err = usage.Settle(t.ctx, t.member.Pid(), settleLimit) // the work that follows it is not the row's
+	return err
 }
 
 // attachKeys gives the lease of the row "lease grant" as many keys as a part has.

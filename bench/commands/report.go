@@ -20,9 +20,9 @@ type leeway struct {
 var (
 	// A row beyond marking is worth a look. Its noise is that of a process's start.
 	marking = leeway{factor: 1.5, cpu: 150 * time.Millisecond, memory: 32 << 20}
-	// A row beyond failing fails the run. Quadratic work has the factor sizeFactor. A store that outgrows its caches
-	// makes up to 3, and any row may meet a flush of what earlier rows have written.
-	failing = leeway{factor: 4, cpu: time.Second, memory: 32 << 20}
+	// A row beyond failing fails the run. Quadratic work has the factor sizeFactor. Its noise is a flush of what earlier
+	// rows have written, which any row may meet.
+	failing = leeway{factor: 2, cpu: time.Second, memory: 32 << 20}
 )
 
 // aims has the most time that a row should take with the input small, as a multiple of that of aimBase.

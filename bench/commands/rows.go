@@ -54,7 +54,8 @@ const (
 	undone  = `written or deleted`
 )
 
-var rows = slices.Concat(readRows, fileRows, smallRows, snapshotRows, pageRows, deletionRows, archiveRows, stoppedRows)
+var rows = slices.Concat(readRows, fileRows, smallRows, snapshotRows, pageRows, deletionRows, archiveRows,
+	accessRows, stoppedRows)
 
 var readRows = []row{
 	{name: "load", line: "load first.yaml", says: `Created {keys} keys`, job: linear, etcd: fillsEtcd},
@@ -91,6 +92,8 @@ var fileRows = []row{
 		says: `--undo=(?P<undo>\S+) \S+ --if-plan=(?P<plan>\w+)`},
 	{name: "load --undo", line: "load --undo={undo} /svc/ --if-plan={plan}", says: `changed {keys} `, job: linear},
 	{name: "load, all differ", line: "load third.yaml", says: `changed {keys} `, job: linear, etcd: fillsEtcd},
+	{name: "export to a folder, again", line: "export {part} followed -- echo reloaded", says: `(?m)^reloaded`,
+		job: linear},
 	{name: "load of a folder", line: "load folder/current/ {part}", says: `changed {partKeys} `, job: linear},
 	{name: "compaction", line: "compaction --physical {revision}", says: `compacted`, job: linear, streams: true,
 		etcd: etcdctl},
