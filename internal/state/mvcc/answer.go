@@ -78,6 +78,7 @@ type readOptions struct {
 	rowsOf   *View         // if set, the answer is only measured, and has Rows of this view
 	throttle *scanThrottle // nil for a new one
 	chunk    *chunk        // set if the answer is one chunk of a stream
+	lookups  *lookups      // set if a read of one key is one of several in the same view
 }
 
 // waiting returns the options of a reader that builds every answer, and waits for b if it must.

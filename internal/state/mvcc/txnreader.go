@@ -1,9 +1,11 @@
 package mvcc
 
 import (
+	"cmp"
 	"context"
 	"errors"
 
+	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
 )
 
@@ -19,11 +21,11 @@ import (
 func (v *View) ReadMany(ctx context.Context, read func(Reader) error) (release func(), err error) {
 	shared := v.store.budget
 	r := &txnReader{viewReader: viewReader{v, ctx}, budget: shared, response: reservation{budget: shared}}
-	if err = read(r); errors.Is(err, ErrLarge) {
+	if err = r.run(read); errors.Is(err, ErrLarge) {
 		r.response.release()
 		if err = r.response.wait(ctx, shared.total); err == nil {
 			r.budget, r.size = newBudget(shared.total), 0
-			err = read(r)
+			err = r.run(read)
 			r.response.keep(int64(r.size))
 		}
 	}
@@ -43,6 +45,39 @@ type txnReader struct {
 	budget   *budget // for each answer: that of the store, or a private one while all of that is held
 	response reservation
 	size     int // of the response so far, without Rows
+	lookups  lookups
+}
+
+// run calls read, and closes the iterator that it may have opened.
+func (r *txnReader) run(read func(Reader) error) (err error) {
+	defer func() { err = cmp.Or(err, r.lookups.close()) }()
+	return read(r)
+}
+
+// lookups is the iterator that a transaction's reads of single keys share. It keeps its tables open from one to the next.
+type lookups struct {
+	scan *scan // nil until a key is not in the row cache
+}
+
+// readPoint is Store.readPoint for v, which must be the same in each call.
+func (l *lookups) readPoint(v *View, r *command.Range, rev ident.Revision) (a Answer, large bool, err error) {
+	if l.scan == nil {
+		it, err := v.open(allKeys)
+		if err != nil {
+			return Answer{}, false, err
+		}
+		l.scan = &scan{it: storeCursor{it}}
+	}
+	return v.store.readPoint(r, l.scan, rev, v.revision)
+}
+
+func (l *lookups) close() error {
+	if l.scan == nil {
+		return nil
+	}
+	it := l.scan.it
+	l.scan = nil
+	return closeVersions(it)
 }
 
 // Range reads one range of a read-only transaction. An answer in key order is only measured, to be read while it is
@@ -55,7 +90,7 @@ func (r *txnReader) Range(q command.Range) (Answer, error) {
 	case inKeyOrder(&q) && r.size > unreservedBytes:
 		how = readOptions{rowsOf: r.view}
 	case inKeyOrder(&q):
-		return r.view.buildOrMeasure(r.ctx, q, readOptions{budget: r.budget})
+		return r.view.buildOrMeasure(r.ctx, q, readOptions{budget: r.budget, lookups: &r.lookups})
 	case r.budget == r.response.budget && r.response.held.Load() > 0:
 		how.await = nil
 	}

@@ -141,6 +141,11 @@ func (v *View) answer(ctx context.Context, r command.Range, how readOptions) (An
 		if a, ok := s.cachedAnswer(&r, rev, v.revision); ok {
 			return a, nil
 		}
+		if how.lookups != nil {
+			if a, large, err := how.lookups.readPoint(v, &r, rev); !large {
+				return a, err
+			}
+		}
 	}
 	it, err := v.open(r.Interval)
 	if err != nil {
