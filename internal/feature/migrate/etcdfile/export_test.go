@@ -22,7 +22,7 @@ import (
 )
 
 // newStore returns the empty store of a cluster with one member.
-func newStore(t *testing.T) *store.DB {
+func newStore(t testing.TB) *store.DB {
 	t.Helper()
 	fs := vfs.NewMem()
 	cluster, members, err := member.Genesis("test", []member.Member{{PeerURLs: []string{"http://127.0.0.1:2380"}}})
@@ -35,7 +35,7 @@ func newStore(t *testing.T) *store.DB {
 	return db
 }
 
-func must(t *testing.T, err error) {
+func must(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
