@@ -14,6 +14,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"golang.org/x/sync/errgroup"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/proto"
 
@@ -50,7 +51,7 @@ func TestGoldenRecords(t *testing.T) {
 // So does that of the order of changes, which machine version 2 added.
 func TestGoldenOrder(t *testing.T) {
 	w := newHarness(t, vfs.NewMem(), Options{})
-	importer := NewImporter(w.db, 0)
+	importer := NewImporter(w.db, 0, new(errgroup.Group))
 	if err := importer.Add(Change{Revision: 7, Sub: 3, Key: []byte("imported"), Row: NewRow([]byte("imported"), nil, 7, 7, 1, 0)}); err != nil {
 		t.Fatal(err)
 	}

@@ -19,9 +19,11 @@ type TableWriter struct {
 	w    *sstable.Writer
 }
 
+const lastLevel = len(pebble.Options{}.Levels) - 1
+
 // CreateTable starts a table at path.
 func CreateTable(fs vfs.FS, path string) (*TableWriter, error) {
-	return createTable(fs, path, len(pebble.Options{}.Levels)-1)
+	return createTable(fs, path, lastLevel)
 }
 
 // createTable starts a table for a level. In a table for the last level Pebble ignores deletions,

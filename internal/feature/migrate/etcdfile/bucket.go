@@ -8,7 +8,6 @@ import (
 	bolt "go.etcd.io/bbolt"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/encoding/protowire"
-	"google.golang.org/protobuf/proto"
 
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/command"
@@ -70,22 +69,23 @@ func splitRevision(b []byte) (rev ident.Revision, sub uint64, deleted bool, err 
 	return ident.Revision(binary.BigEndian.Uint64(b)), binary.BigEndian.Uint64(b[9:]), len(b) == deletedLen, nil
 }
 
-// decodeChange decodes a record of the bucket "key". The change has no Key if etcdutl has only raised the revision.
-func decodeChange(k, v []byte) (c mvcc.Change, kv *mvccpb.KeyValue, err error) {
+// decodeChange decodes a record of the bucket "key", and its value into kv. Both alias v. The change has no Row, and no
+// Key if etcdutl has only raised the revision.
+func decodeChange(k, v []byte, kv *mvccpb.KeyValue) (mvcc.Change, error) {
 	rev, sub, deleted, err := splitRevision(k)
 	if err != nil {
-		return c, nil, err
+		return mvcc.Change{}, err
 	}
-	kv = new(mvccpb.KeyValue)
-	if err := proto.Unmarshal(v, kv); err != nil {
-		return c, nil, fmt.Errorf("%w: revision %d.%d: %w", ErrNotSnapshot, rev, sub, err)
+	*kv = mvccpb.KeyValue{}
+	if !scanFields(v, &kv.Key, &kv.CreateRevision, &kv.ModRevision, &kv.Version, &kv.Value, &kv.Lease) {
+		return mvcc.Change{}, fmt.Errorf("%w: revision %d.%d: it is not a KeyValue", ErrNotSnapshot, rev, sub)
 	}
-	return mvcc.Change{Revision: rev, Sub: uint32(sub), Key: kv.Key, Deleted: deleted}, kv, nil
+	return mvcc.Change{Revision: rev, Sub: uint32(sub), Key: kv.Key, Deleted: deleted}, nil
 }
 
-// rowOf returns a KeyValue as a row of the store.
-func rowOf(kv *mvccpb.KeyValue, mod ident.Revision) mvcc.Row {
-	return mvcc.NewRow(kv.Key, kv.Value, ident.Revision(kv.CreateRevision), mod, kv.Version, ident.LeaseID(kv.Lease))
+// rowOf returns a KeyValue as a row of the store, which is valid until the next call with the same buffer.
+func rowOf(buffer *[]byte, kv *mvccpb.KeyValue, mod ident.Revision) mvcc.Row {
+	return mvcc.NewRowIn(buffer, kv.Key, kv.Value, ident.Revision(kv.CreateRevision), mod, kv.Version, ident.LeaseID(kv.Lease))
 }
 
 // encodeDelete returns the KeyValue that etcd stores for a deleted key. It has only the key.

@@ -13,6 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	bolt "go.etcd.io/bbolt"
+	"golang.org/x/sync/errgroup"
 
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/machine"
@@ -80,7 +81,7 @@ func TestLargeExport(t *testing.T) {
 	}
 	const revisions, puts = 600, 10 // the keys of a revision are not sorted
 	db := newStore(t)
-	keys := mvcc.NewImporter(db, 0)
+	keys := mvcc.NewImporter(db, 0, new(errgroup.Group))
 	random := rand.New(rand.NewPCG(1, 2))
 	value := make([]byte, 4000)
 	versions := map[string]int64{}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
+	"golang.org/x/sync/errgroup"
 
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/mvcc"
@@ -23,7 +24,7 @@ func TestExportOnAFullDisk(t *testing.T) {
 		t.Skip("a long test")
 	}
 	db := newStore(t)
-	keys := mvcc.NewImporter(db, 0)
+	keys := mvcc.NewImporter(db, 0, new(errgroup.Group))
 	random := rand.New(rand.NewPCG(1, 2))
 	const revisions = sortBytes>>20 + 4 // more than is sorted in memory
 	for i := range revisions {

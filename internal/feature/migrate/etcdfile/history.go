@@ -19,7 +19,8 @@ func (l *Live) LastChanges(n int) (latest ident.Revision, changes []*mvccpb.Even
 	err = l.db.View(func(tx *bolt.Tx) error {
 		records := tx.Bucket(bucketKey).Cursor()
 		for k, v := records.Last(); k != nil && len(changes) < n; k, v = records.Prev() {
-			c, kv, err := decodeChange(k, v)
+			kv := new(mvccpb.KeyValue)
+			c, err := decodeChange(k, bytes.Clone(v), kv) // v ends with the transaction
 			if err != nil {
 				return err
 			}

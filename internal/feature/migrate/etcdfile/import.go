@@ -11,7 +11,9 @@ import (
 	bolt "go.etcd.io/bbolt"
 	"go.etcd.io/etcd/api/v3/authpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
 	"golang.org/x/crypto/bcrypt"
+	"golang.org/x/sync/errgroup"
 	"google.golang.org/protobuf/proto"
 
 	"holdfast/internal/lib/ident"
@@ -143,43 +145,43 @@ func (i *importer) set(key, value []byte) {
 // readKeys imports all revisions in etcd's bucket "key" into the store, and attaches the keys to their leases. It sets the
 // revision and the number of changes in the summary, and returns the store's counts of keys.
 func (i *importer) readKeys() (mvcc.Counts, error) {
-	keys := mvcc.NewImporter(i.db, i.o.TableBytes)
+	keys := mvcc.NewImporter(i.db, i.o.TableBytes, new(errgroup.Group))
 	defer func() { _ = keys.Close() }()
 	s := &i.summary
 	s.Revision = mvcc.FirstRevision
-	var bumps []mvcc.Change
 	file := reading{db: i.tx.DB(), size: i.tx.Size()}
-	err := writeConcurrently(keys.Add, func(add func(mvcc.Change) error) error {
-		return i.tx.Bucket(bucketKey).ForEach(func(k, v []byte) error {
-			file.add(len(k) + len(v))
-			if s.Changes++; s.Changes%1024 == 0 {
-				if i.ctx.Err() != nil {
-					return i.ctx.Err()
-				}
-				if i.o.Progress != nil {
-					i.o.Progress(s.Changes)
-				}
+	var kv mvccpb.KeyValue
+	var row []byte
+	// Only this goroutine reads the file, because damage may make it panic, and File.recoverDamage recovers that.
+	err := i.tx.Bucket(bucketKey).ForEach(func(k, v []byte) error {
+		file.add(len(k) + len(v))
+		if s.Changes++; s.Changes%1024 == 0 {
+			if i.ctx.Err() != nil {
+				return i.ctx.Err()
 			}
-			c, kv, err := decodeChange(k, v)
-			if err != nil {
-				return err
+			if i.o.Progress != nil {
+				i.o.Progress(s.Changes)
 			}
-			s.Revision = max(s.Revision, c.Revision)
-			if len(c.Key) == 0 && c.Revision > 0 {
-				bumps = append(bumps, c) // a revision that etcdutl has raised
-				return nil
-			}
-			if !c.Deleted {
-				c.Row = rowOf(kv, c.Revision)
-			}
-			return add(c)
-		})
+		}
+		c, err := decodeChange(k, v, &kv)
+		if err != nil {
+			return err
+		}
+		s.Revision = max(s.Revision, c.Revision)
+		if len(c.Key) == 0 && c.Revision > 0 { // a revision that etcdutl has raised
+			keys.AddRevisionBump(c.Revision, c.Sub)
+			return nil
+		}
+		if !c.Deleted {
+			c.Row = rowOf(&row, &kv, c.Revision)
+		}
+		return keys.Add(c)
 	})
+	if errors.Is(err, mvcc.ErrImpossibleChange) {
+		err = fmt.Errorf("%w: %w", ErrNotSnapshot, err)
+	}
 	if err != nil {
 		return mvcc.Counts{}, err
-	}
-	for _, c := range bumps {
-		keys.AddRevisionBump(c.Revision, c.Sub)
 	}
 	return keys.Finish(i.ctx, func(row mvcc.Row) error {
 		// A key may have a lease that does not exist. etcd accepts this too.

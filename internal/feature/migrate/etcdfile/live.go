@@ -194,7 +194,7 @@ func (l *Live) Append(events []*mvccpb.Event, granted []command.LeaseGrant) erro
 			deleted := e.Type == mvccpb.Event_DELETE
 			value := encodeDelete(e.Kv.Key)
 			if !deleted {
-				value = rowOf(e.Kv, last).AppendEtcd(nil) // HashKV depends on every byte
+				value = rowOf(new([]byte), e.Kv, last).AppendEtcd(nil) // HashKV depends on every byte
 			}
 			if err := b.Put(appendRevision(nil, last, sub, deleted), value); err != nil {
 				return err

@@ -17,6 +17,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	bolt "go.etcd.io/bbolt"
 	bolterrors "go.etcd.io/bbolt/errors"
+	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"holdfast/internal/lib/decompress"
 	"holdfast/internal/lib/directory"
@@ -233,7 +234,7 @@ func (f *File) Status(ctx context.Context) (s Status, err error) {
 			if !bytes.Equal(name, bucketKey) {
 				return nil
 			}
-			c, _, err := decodeChange(k, v)
+			c, err := decodeChange(k, v, new(mvccpb.KeyValue))
 			s.Revision = c.Revision
 			if sum := sha256.Sum256(c.Key); c.Deleted {
 				delete(live, [16]byte(sum[:]))

@@ -12,6 +12,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	bolt "go.etcd.io/bbolt"
+	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"holdfast/internal/lib/ident"
 	"holdfast/internal/state/mvcc"
@@ -128,7 +129,7 @@ func TestVersionsWithoutOrderAreNumbered(t *testing.T) {
 	seen := 0
 	must(t, db.View(func(tx *bolt.Tx) error {
 		return each(tx, bucketKey, func(k, v []byte) error {
-			c, _, err := decodeChange(k, v)
+			c, err := decodeChange(k, v, new(mvccpb.KeyValue))
 			if want := fmt.Sprintf("%04d", int(c.Revision-2)+2*int(c.Sub)); string(c.Key) != want {
 				t.Errorf("change %d of revision %d has the key %s", c.Sub, c.Revision, c.Key)
 			}
