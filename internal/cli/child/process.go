@@ -2,6 +2,7 @@ package child
 
 import (
 	"os"
+	"os/exec"
 	"slices"
 	"strings"
 	"sync"
@@ -60,7 +61,7 @@ func Start(job Job) (*Process, error) {
 		name, _, _ := strings.Cut(variable, "=")
 		return slices.Contains(job.Unset, name)
 	})
-	env = append(env, job.Env...) // the last value counts
+	env = (&exec.Cmd{Env: append(env, job.Env...)}).Environ() // which keeps the last value of each name
 
 	p, start := &Process{job: job}, startAlone
 	if job.Tied || job.Service || job.Signals != nil {
