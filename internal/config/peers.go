@@ -4,13 +4,12 @@ import (
 	"fmt"
 	"net"
 	"net/url"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 
 	"holdfast/internal/lib/charset"
+	"holdfast/internal/lib/lazy"
 )
 
 // Limits of the list of --peers and --peers-file.
@@ -78,9 +77,7 @@ func decodePeers(text string) (peers []Peer, complaint string) {
 	return peers, ""
 }
 
-var hostName = sync.OnceValue(func() *regexp.Regexp {
-	return regexp.MustCompile(`^[A-Za-z0-9_]([A-Za-z0-9_.-]{0,252})$`)
-})
+var hostName = lazy.Regexp(`^[A-Za-z0-9_]([A-Za-z0-9_.-]{0,252})$`)
 
 // decodePeer reads one item of a list of members.
 func decodePeer(item string) (p Peer, complaint string) {

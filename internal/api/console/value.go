@@ -4,7 +4,6 @@ import (
 	"encoding/base64"
 	"net/http"
 	"path"
-	"regexp"
 	"strconv"
 	"strings"
 
@@ -12,6 +11,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/lib/lazy"
 )
 
 // maxShownBytes is how much of a value a page gets. The whole is a download.
@@ -99,11 +99,11 @@ func (c *Console) downloadValue(w http.ResponseWriter, r *http.Request, n *sessi
 
 // fileName returns the last part of a key as far as every system has it in names of files.
 func fileName(key []byte) string {
-	name := unsafeInName.ReplaceAllString(path.Base(string(key)), "")
+	name := unsafeInName().ReplaceAllString(path.Base(string(key)), "")
 	if name = strings.TrimLeft(name, "."); name == "" {
 		return "value"
 	}
 	return name[:min(len(name), 100)]
 }
 
-var unsafeInName = regexp.MustCompile(`[^-_.0-9a-zA-Z]`)
+var unsafeInName = lazy.Regexp(`[^-_.0-9a-zA-Z]`)

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"regexp"
 	"slices"
 	"strings"
 	"text/tabwriter"
@@ -20,6 +19,7 @@ import (
 	"holdfast/internal/cli/terminal"
 	"holdfast/internal/feature/diagnose/doctor"
 	"holdfast/internal/lib/event"
+	"holdfast/internal/lib/lazy"
 	"holdfast/internal/lib/shell"
 	"holdfast/internal/lib/timetext"
 )
@@ -305,12 +305,12 @@ func otherFindings(s *doctor.Summary) (lines []string) {
 }
 
 // unbroken matches a word, or a quoted command, which must stay on one line to be copied.
-var unbroken = regexp.MustCompile(`"holdfast [^"]*"\S*|\S+`)
+var unbroken = lazy.Regexp(`"holdfast [^"]*"\S*|\S+`)
 
 // wrap returns text in lines of the screen's width, after a prefix. A pipe gets one line.
 func wrap(prefix, text string, screen terminal.Screen) string {
 	if screen.Width <= 0 {
 		return prefix + text + "\n"
 	}
-	return shell.Wrap(prefix, unbroken.FindAllString(text, -1), screen.Width)
+	return shell.Wrap(prefix, unbroken().FindAllString(text, -1), screen.Width)
 }

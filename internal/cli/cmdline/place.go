@@ -2,12 +2,12 @@ package cmdline
 
 import (
 	"fmt"
-	"regexp"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
 	"holdfast/internal/config"
+	"holdfast/internal/lib/lazy"
 )
 
 // A URL or "-" is also a valid path. A command that took it as one would write to a folder that nobody looks at, and
@@ -55,10 +55,10 @@ const onlyArchive = "To keep copies in a bucket, start the members with --archiv
 
 // remotePath matches a URL whose two slashes a script has cleaned to one, and the host:/path of scp. A drive of Windows
 // has a single letter.
-var remotePath = regexp.MustCompile(`^[\w.@-]{2,}:/`)
+var remotePath = lazy.Regexp(`^[\w.@-]{2,}:/`)
 
 func refuseURL(what, path string) error {
-	if !config.IsURL(path) && !remotePath.MatchString(path) {
+	if !config.IsURL(path) && !remotePath().MatchString(path) {
 		return nil
 	}
 	return &Error{Code: ExitBadArguments, Hint: onlyArchive,

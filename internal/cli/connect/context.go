@@ -11,11 +11,9 @@ import (
 	"os"
 	"os/user"
 	"path/filepath"
-	"regexp"
 	"runtime"
 	"slices"
 	"strings"
-	"sync"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -26,6 +24,7 @@ import (
 	"holdfast/internal/cli/output"
 	"holdfast/internal/cli/terminal"
 	"holdfast/internal/lib/directory"
+	"holdfast/internal/lib/lazy"
 	"holdfast/internal/lib/shell"
 )
 
@@ -33,9 +32,7 @@ import (
 var contextFlagNames = append(slices.Clone(connectionFlagNames), "user", "password", "auth-jwt-token")
 
 // contextName matches the names of contexts. They need no quotes in a shell.
-var contextName = sync.OnceValue(func() *regexp.Regexp {
-	return regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_.@-]{0,63}$`)
-})
+var contextName = lazy.Regexp(`^[A-Za-z0-9][A-Za-z0-9_.@-]{0,63}$`)
 
 // ContextName returns name if a context can have it, and otherwise another.
 func ContextName(name string) string {

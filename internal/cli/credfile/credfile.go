@@ -21,13 +21,12 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 
 	"holdfast/internal/cli/keyfile"
+	"holdfast/internal/lib/lazy"
 	"holdfast/internal/lib/tlsconf"
 )
 
@@ -203,9 +202,7 @@ func explainJSON(text []byte, err error) error {
 	return errors.New("it must hold one JSON object, with the field connection")
 }
 
-var hostName = sync.OnceValue(func() *regexp.Regexp {
-	return regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9_.-]{0,253}$`)
-})
+var hostName = lazy.Regexp(`^[A-Za-z0-9_][A-Za-z0-9_.-]{0,253}$`)
 
 // address returns host:port. The error begins with the name of the field.
 func (h host) address() (string, error) {

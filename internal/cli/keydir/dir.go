@@ -8,7 +8,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"regexp"
 	"runtime"
 	"slices"
 	"strings"
@@ -16,6 +15,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"holdfast/internal/lib/directory"
+	"holdfast/internal/lib/lazy"
 )
 
 // The names in a Dir, beside those of its versions.
@@ -34,9 +34,9 @@ const (
 var (
 	// versionName matches the folder of a version: its revision, and a random part, because a restore repeats
 	// revisions.
-	versionName = regexp.MustCompile(`^rev-\d+-[0-9A-Z]{8}$`)
+	versionName = lazy.Regexp(`^rev-\d+-[0-9A-Z]{8}$`)
 	// scratchName matches what is not yet whole, or no longer needed.
-	scratchName = regexp.MustCompile(`^\.scratch-[0-9A-Z]{8}$`)
+	scratchName = lazy.Regexp(`^\.scratch-[0-9A-Z]{8}$`)
 )
 
 // Spec says what a Dir is for.
@@ -121,7 +121,7 @@ func checkOurs(path string) error {
 	})
 	// A job that deletes old files may have taken the lock's. The name of a version alone could be anybody's.
 	target, _ := os.Readlink(filepath.Join(path, Current))
-	if len(names) > 0 && !slices.Contains(names, lockFile) && !versionName.MatchString(target) {
+	if len(names) > 0 && !slices.Contains(names, lockFile) && !versionName().MatchString(target) {
 		return fmt.Errorf("it has files that export has not written, such as %q: give a new or empty folder", names[0])
 	}
 	return nil
@@ -159,7 +159,7 @@ func (d *Dir) Version() string {
 }
 
 func versionIn(root *os.Root) string {
-	if name, err := root.Readlink(Current); err == nil && versionName.MatchString(name) {
+	if name, err := root.Readlink(Current); err == nil && versionName().MatchString(name) {
 		return name
 	}
 	return ""
@@ -181,8 +181,8 @@ func (d *Dir) Sweep() error {
 	current := d.Version()
 	for _, entry := range entries {
 		name := entry.Name()
-		isReplaced := versionName.MatchString(name) && name != current && name != d.accepted
-		if isReplaced || scratchName.MatchString(name) {
+		isReplaced := versionName().MatchString(name) && name != current && name != d.accepted
+		if isReplaced || scratchName().MatchString(name) {
 			failure = cmp.Or(failure, d.root.RemoveAll(name))
 		}
 	}

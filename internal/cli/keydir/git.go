@@ -9,16 +9,17 @@ import (
 	"os/exec"
 	"path"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
+
+	"holdfast/internal/lib/lazy"
 )
 
 // ErrNotMeant is the cause of the refusals that the argument includeIgnored of ReadTree lifts.
 var ErrNotMeant = errors.New("it may have files that are not meant as keys")
 
 // editorFile matches the swap files, backups and locks of Vim, nano, Kate and Emacs.
-var editorFile = regexp.MustCompile(`^\..+\.(sw[a-p]|kate-swp)$|~$|^#.+#$|^\.#`)
+var editorFile = lazy.Regexp(`^\..+\.(sw[a-p]|kate-swp)$|~$|^#.+#$|^\.#`)
 
 // gitFacts is what git says about the paths of a listing.
 type gitFacts struct {
@@ -139,7 +140,7 @@ func (g *gitFacts) refuseUnmeant(l *listing) error {
 		whole = whole && (g.ignores(name) || g.tracked[name])
 		switch {
 		case g.tracked[name]:
-		case editorFile.MatchString(path.Base(name)):
+		case editorFile().MatchString(path.Base(name)):
 			ofEditors = append(ofEditors, name)
 		case g.ignores(name):
 			ignored = append(ignored, name)

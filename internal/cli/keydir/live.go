@@ -150,7 +150,7 @@ func (d *Dir) arrangeLive(version string) error {
 		name := path.Join(Live, entry.Name())
 		copied, isCopy := strings.CutPrefix(entry.Name(), "..")
 		switch {
-		case isCopy && versionName.MatchString(copied) && copied != version:
+		case isCopy && versionName().MatchString(copied) && copied != version:
 			changed, err = true, d.discard(name)
 		case !linked[name] && isDataLink(d.root, name):
 			changed, err = true, d.root.Remove(name)

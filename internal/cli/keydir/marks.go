@@ -82,7 +82,7 @@ func (d *Dir) commandHash() string {
 func (d *Dir) readMark() (version, command string) {
 	mark, _ := readAtMost(d.root, doneFile, 256)
 	version, command, _ = strings.Cut(strings.TrimSpace(string(mark)), " ")
-	if !versionName.MatchString(version) {
+	if !versionName().MatchString(version) {
 		return "", ""
 	}
 	return version, command

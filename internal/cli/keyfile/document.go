@@ -6,10 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"regexp"
 	"unicode/utf8"
 
 	"go.yaml.in/yaml/v3"
+
+	"holdfast/internal/lib/lazy"
 )
 
 // parseYAML parses a text that has one document.
@@ -32,7 +33,7 @@ func parseYAML(text []byte) (*yaml.Node, error) {
 }
 
 // localTag matches a node that has a tag with a single "!", which may follow an anchor.
-var localTag = regexp.MustCompile(`^(&\S+\s+)?![^!]`)
+var localTag = lazy.Regexp(`^(&\S+\s+)?![^!]`)
 
 // checkDroppedWords refuses texts such as "&copy 2026" and "! important". YAML takes their first word for an anchor
 // or a tag, and drops it. The library keeps no trace of the tag "!", so it is looked up in the document's text.
@@ -55,7 +56,7 @@ func checkDroppedWords(root *yaml.Node, text []byte) (err error) {
 			}
 			text, column = text[size:], column+1
 		}
-		hasLocalTag := len(text) > 0 && (text[0] == '&' || text[0] == '!') && localTag.Match(text)
+		hasLocalTag := len(text) > 0 && (text[0] == '&' || text[0] == '!') && localTag().Match(text)
 		if err == nil && n.Kind == yaml.ScalarNode && (n.Anchor != "" && !aliased[n] || hasLocalTag) {
 			err = fmt.Errorf("line %d: YAML drops a first word that begins with & or !; put the text in quotes, or remove that word", n.Line)
 		}

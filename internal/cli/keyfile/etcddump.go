@@ -4,9 +4,9 @@ import (
 	"encoding/json/jsontext"
 	"errors"
 	"fmt"
-	"regexp"
 	"strings"
 
+	"holdfast/internal/lib/lazy"
 	"holdfast/internal/lib/shell"
 )
 
@@ -108,9 +108,9 @@ type etcdHeader struct{}
 
 var (
 	// fieldName matches the names that protobuf allows.
-	fieldName = regexp.MustCompile(`^[A-Za-z_]\w*$`)
+	fieldName = lazy.Regexp(`^[A-Za-z_]\w*$`)
 	// entryName matches the names of an entry's content, and of the lists of entries.
-	entryName = regexp.MustCompile(`(?i)^(keys?|values?|(prev_?)?kvs?)$`)
+	entryName = lazy.Regexp(`(?i)^(keys?|values?|(prev_?)?kvs?)$`)
 )
 
 // UnmarshalJSONFrom implements json.UnmarshalerFrom.
@@ -124,7 +124,7 @@ func (*etcdHeader) UnmarshalJSONFrom(r *jsontext.Decoder) error {
 		if isName := parent == '{' && tokens%2 == 1; !isName {
 			continue
 		}
-		if name := token.String(); entryName.MatchString(name) || !fieldName.MatchString(name) {
+		if name := token.String(); entryName().MatchString(name) || !fieldName().MatchString(name) {
 			return fmt.Errorf(`%q has no place in "header": move any keys into the list "kvs"`, name)
 		}
 	}

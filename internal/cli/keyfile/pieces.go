@@ -3,7 +3,6 @@ package keyfile
 import (
 	"bytes"
 	"errors"
-	"regexp"
 	"runtime"
 	"slices"
 	"unicode"
@@ -11,6 +10,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"holdfast/internal/lib/lazy"
 	"holdfast/internal/lib/parallel"
 )
 
@@ -33,13 +33,13 @@ const (
 )
 
 // keysLine matches the line that opens the keys, with the comments after it. Its group is the first key's indentation.
-var keysLine = regexp.MustCompile(`(?m)^keys:[ \r]*\n(?: *(?:#.*)?\r?\n)*( +)`)
+var keysLine = lazy.Regexp(`(?m)^keys:[ \r]*\n(?: *(?:#.*)?\r?\n)*( +)`)
 
 var errWrongCut = errors.New("the piece does not end between two keys")
 
 // parsePieces parses a YAML file in pieces of about this size. It returns nil if the file must be parsed whole.
 func parsePieces(text []byte, size int) *File {
-	match := keysLine.FindSubmatchIndex(text[:min(len(text), maxHeadBytes)])
+	match := keysLine().FindSubmatchIndex(text[:min(len(text), maxHeadBytes)])
 	if match == nil || len(text) <= size {
 		return nil
 	}

@@ -4,20 +4,20 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
-	"regexp"
 	"unicode/utf8"
 
 	"holdfast/internal/lib/jsonquote"
+	"holdfast/internal/lib/lazy"
 )
 
 // bytesField matches the fields of a reply that contain user data: keys, values, ends of ranges, and the list of a
 // lease's keys. A match inside a JSON string is impossible, because quotes are escaped there.
-var bytesField = regexp.MustCompile(`"(?:key|value|range_end)":"[A-Za-z0-9+/=]*"|"keys":\["[A-Za-z0-9+/=]*"(?:,"[A-Za-z0-9+/=]*")*\]`)
+var bytesField = lazy.Regexp(`"(?:key|value|range_end)":"[A-Za-z0-9+/=]*"|"keys":\["[A-Za-z0-9+/=]*"(?:,"[A-Za-z0-9+/=]*")*\]`)
 
 // base64ToText converts keys and values in a JSON reply from base64 to text. Values that are not UTF-8
 // stay in base64, and the names of their fields get the suffix _base64.
 func base64ToText(line []byte) []byte {
-	return bytesField.ReplaceAllFunc(line, func(field []byte) []byte {
+	return bytesField().ReplaceAllFunc(line, func(field []byte) []byte {
 		name, value, _ := bytes.Cut(field, []byte(`":`))
 		var texts [][]byte
 		for encoded := range bytes.SplitSeq(bytes.Trim(value, "[]"), []byte(",")) {

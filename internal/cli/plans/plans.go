@@ -9,7 +9,6 @@ import (
 	"errors"
 	"fmt"
 	"hash"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -18,6 +17,7 @@ import (
 	"holdfast/internal/cli/cmdline"
 	"holdfast/internal/cli/connect"
 	"holdfast/internal/cli/output"
+	"holdfast/internal/lib/lazy"
 	"holdfast/internal/lib/shell"
 )
 
@@ -25,7 +25,7 @@ import (
 const None = "none"
 
 // validName matches the names of plans.
-var validName = regexp.MustCompile(`^([0-9a-f]{16}|` + None + `)$`)
+var validName = lazy.Regexp(`^([0-9a-f]{16}|` + None + `)$`)
 
 // Name returns the name of a plan with changes. h has got all that a reviewer approves.
 func Name(h hash.Hash) string { return hex.EncodeToString(h.Sum(nil)[:8]) }
@@ -47,7 +47,7 @@ func (f *Flags) AddTo(cmd *cobra.Command) {
 
 // Check refuses a name that no plan has, such as an empty variable of a pipeline.
 func (f *Flags) Check(cmd *cobra.Command) error {
-	if cmd.Flags().Changed("if-plan") && !validName.MatchString(f.IfPlan) {
+	if cmd.Flags().Changed("if-plan") && !validName().MatchString(f.IfPlan) {
 		return cmdline.BadArguments("--if-plan is %q, but must be none or the 16 digits that --dry-run prints", f.IfPlan)
 	}
 	return nil

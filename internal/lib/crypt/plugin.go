@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"regexp"
 	"strings"
 	"sync"
 	"time"
@@ -20,6 +19,7 @@ import (
 	"google.golang.org/grpc/status"
 	kms "k8s.io/kms/apis/v2"
 
+	"holdfast/internal/lib/lazy"
 	"holdfast/internal/lib/throttle"
 )
 
@@ -165,7 +165,7 @@ func (p *plugin) wrap(ctx context.Context, key *DataKey, id MasterID) (Wrapping,
 }
 
 // throttled matches how the services of Amazon, Google and Microsoft, and Vault, say that they get too many requests.
-var throttled = regexp.MustCompile(`(?i)throttl|rate exceeded|rate.?limit|too many requests|quota|\b429\b`)
+var throttled = lazy.Regexp(`(?i)throttl|rate exceeded|rate.?limit|too many requests|quota|\b429\b`)
 
 // unwrap decrypts w. An error is ErrUnavailable unless the plugin is healthy, has another key, and refuses. It tries again
 // for some seconds while the KMS throttles.
@@ -181,7 +181,7 @@ func (p *plugin) unwrap(ctx context.Context, w Wrapping) (*DataKey, error) {
 				return key, nil
 			}
 			return nil, fmt.Errorf("the plugin at %s returns a different key than the one that it was given", p.address)
-		case code == codes.ResourceExhausted, throttled.MatchString(message):
+		case code == codes.ResourceExhausted, throttled().MatchString(message):
 			if throttle.Sleep(ctx, pause) {
 				continue
 			}

@@ -6,9 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
-	"regexp"
 	"slices"
 	"strings"
+
+	"holdfast/internal/lib/lazy"
 )
 
 // MasterID identifies a master key or a recovery key without revealing it. It is "key-", "kms-" or "recovery-" and
@@ -21,10 +22,10 @@ const (
 	recoveryPrefix = "recovery-"
 )
 
-var masterIDPattern = regexp.MustCompile(`^(key|kms|recovery)-[0-9a-f]{16}$`)
+var masterIDPattern = lazy.Regexp(`^(key|kms|recovery)-[0-9a-f]{16}$`)
 
 // Valid reports whether id has the form of an id.
-func (id MasterID) Valid() bool { return masterIDPattern.MatchString(string(id)) }
+func (id MasterID) Valid() bool { return masterIDPattern().MatchString(string(id)) }
 
 // IsRecovery reports whether id is that of a recovery key.
 func (id MasterID) IsRecovery() bool { return strings.HasPrefix(string(id), recoveryPrefix) }

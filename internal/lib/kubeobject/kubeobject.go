@@ -15,11 +15,11 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"regexp"
 	"strings"
-	"sync"
 
 	"go.yaml.in/yaml/v3"
+
+	"holdfast/internal/lib/lazy"
 )
 
 // Limits of an object. kube-apiserver accepts at most 3 MiB.
@@ -50,9 +50,7 @@ type Object struct {
 
 var (
 	protobufMagic = []byte("k8s\x00")
-	encrypted     = sync.OnceValue(func() *regexp.Regexp {
-		return regexp.MustCompile(`^k8s:enc:([a-z]+:v\d+):([[:graph:]]{1,200}?):`)
-	})
+	encrypted     = lazy.Regexp(`^k8s:enc:([a-z]+:v\d+):([[:graph:]]{1,200}?):`)
 )
 
 // Decode returns a value as YAML. The error is ErrNoObject for a value that is not from Kubernetes.

@@ -17,10 +17,10 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
-	"sync"
+
+	"holdfast/internal/lib/lazy"
 )
 
 // Kind is what a block holds: the end of its label.
@@ -113,9 +113,7 @@ func plainLines(content []byte) (text []byte) {
 
 // traceOfBlock matches what is left of a damaged block: a part of its first or last line, the beginning of DER or of PEM
 // in base64, or the tag of an object identifier, which all DER has.
-var traceOfBlock = sync.OnceValue(func() *regexp.Regexp {
-	return regexp.MustCompile(`(?i:-----(BEG|END )|X509 CRL)|(?m:^(MI|LS0t)[A-Za-z0-9+/]{38})|\x06`)
-})
+var traceOfBlock = lazy.Regexp(`(?i:-----(BEG|END )|X509 CRL)|(?m:^(MI|LS0t)[A-Za-z0-9+/]{38})|\x06`)
 
 // decode returns the blocks of text. pem.Decode skips a damaged block in silence, so decode looks at what it skips.
 func decode(text []byte) (blocks Blocks, err error) {

@@ -2,18 +2,19 @@
 package sizetext
 
 import (
-	"regexp"
 	"strconv"
 
 	"github.com/dustin/go-humanize"
+
+	"holdfast/internal/lib/lazy"
 )
 
 // sizeWithUnit has no comma, which may be a decimal point, and no small m, which means a thousandth in Kubernetes.
-var sizeWithUnit = regexp.MustCompile(`^\s*([+-]?)(\d+(?:\.\d+)?)\s*((?i:[kmgt]i?b|b)|[kKMGT]i?)$`)
+var sizeWithUnit = lazy.Regexp(`^\s*([+-]?)(\d+(?:\.\d+)?)\s*((?i:[kmgt]i?b|b)|[kKMGT]i?)$`)
 
 // Parse reads a number of bytes, with or without a unit. 8GB and 8G are decimal, and 8GiB and 8Gi binary.
 func Parse(text string) (int64, error) {
-	match := sizeWithUnit.FindStringSubmatch(text)
+	match := sizeWithUnit().FindStringSubmatch(text)
 	if match == nil {
 		return strconv.ParseInt(text, 0, 64)
 	}

@@ -4,11 +4,12 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
+
+	"holdfast/internal/lib/lazy"
 )
 
 // The years that Parse accepts. Their times are positive numbers of nanoseconds in 64 bits.
@@ -38,7 +39,7 @@ func parse(text string, now time.Time, local func() (*time.Location, error)) (t 
 	return t, nil
 }
 
-var amount = regexp.MustCompile(`^ ?(\d+\.?\d*|\.\d+) ?([a-zµ]+)`)
+var amount = lazy.Regexp(`^ ?(\d+\.?\d*|\.\d+) ?([a-zµ]+)`)
 
 var units = map[time.Duration]string{
 	time.Nanosecond: "ns", time.Microsecond: "us µs", time.Millisecond: "ms",
@@ -74,7 +75,7 @@ const century = 100 * 365 * 24 * time.Hour
 // addUp adds pairs of a number (match[1]) and a unit (match[2]), up to a century.
 func addUp(text string) (sum time.Duration, ok bool) {
 	for ok = false; text != ""; ok = true {
-		match := amount.FindStringSubmatch(text)
+		match := amount().FindStringSubmatch(text)
 		if match == nil {
 			return 0, false
 		}
@@ -95,14 +96,14 @@ func addUp(text string) (sum time.Duration, ok bool) {
 }
 
 // dayAndTime matches a day, a time of day, an offset and the name of a zone. Each may be missing.
-var dayAndTime = regexp.MustCompile(`^(?i)(\d{4}-\d\d-\d\d|today|yesterday)?(?:(?:^|[T ])(\d\d?:\d\d)(:\d\d(?:[.,]\d+)?)?)?` +
+var dayAndTime = lazy.Regexp(`^(?i)(\d{4}-\d\d-\d\d|today|yesterday)?(?:(?:^|[T ])(\d\d?:\d\d)(:\d\d(?:[.,]\d+)?)?)?` +
 	`(?: ?([+-]\d\d(?::?\d\d)?))?(?: ?([a-z][a-z0-9_/+-]*))?$`)
 
 // clockTime parses a day, a time of day, or both, with an optional zone; local gives the default. A time without a day
 // means its last occurrence. One that daylight saving time skips or repeats is an error. The groups of match are 1 day,
 // 2 hours and minutes, 3 seconds, 4 UTC offset and 5 zone name.
 func clockTime(text string, now time.Time, local func() (*time.Location, error)) (time.Time, error) {
-	match := dayAndTime.FindStringSubmatch(text)
+	match := dayAndTime().FindStringSubmatch(text)
 	if match == nil || match[1] == "" && match[2] == "" {
 		return time.Time{}, errForm
 	}

@@ -2,16 +2,16 @@ package datadir
 
 import (
 	"fmt"
-	"regexp"
 	"slices"
 
 	"holdfast/internal/lib/directory"
+	"holdfast/internal/lib/lazy"
 )
 
 // removingMagic is the first line of the file REMOVING. Its contents are one line, "folder" and a name in removed/.
 const removingMagic = "holdfast member whose files are being moved"
 
-var removingLine = regexp.MustCompile(`^folder ([0-9a-f]+(?:-[0-9]+)?)$`)
+var removingLine = lazy.Regexp(`^folder ([0-9a-f]+(?:-[0-9]+)?)$`)
 
 // SetAside moves the files of the member into a new folder of removed/, which is then a data directory itself, and
 // returns its path. Nothing is deleted. The log and the store must be closed, and afterwards this Dir can only be closed.
@@ -44,10 +44,10 @@ func (d *Dir) finishSetAside() error {
 	if err != nil {
 		return err
 	}
-	if len(lines) != 1 || !removingLine.MatchString(lines[0]) {
+	if len(lines) != 1 || !removingLine().MatchString(lines[0]) {
 		return &Corruption{d.join(removingName), lineOffset(content, 2), "there must be one line, \"folder\" and a member's id"}
 	}
-	to := d.fs.PathJoin(d.join(removedName), removingLine.FindStringSubmatch(lines[0])[1])
+	to := d.fs.PathJoin(d.join(removedName), removingLine().FindStringSubmatch(lines[0])[1])
 	if d.options.ReadOnly {
 		return newOpenError(ErrAmbiguous, "The files of a removed member were being moved from %s to %s. Start the member, which finishes that.", d.path, to)
 	}

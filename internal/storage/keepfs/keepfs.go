@@ -17,7 +17,6 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -25,14 +24,15 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.uber.org/zap"
 
+	"holdfast/internal/lib/lazy"
 	"holdfast/internal/storage/datadir"
 )
 
 // logOrStore matches the names of the files that make up a log or a store.
-var logOrStore = regexp.MustCompile(`^([0-9a-f]{16}\.(log|spare)|\d+\.(sst|blob)|MANIFEST-\d+|marker\..*\d)$`)
+var logOrStore = lazy.Regexp(`^([0-9a-f]{16}\.(log|spare)|\d+\.(sst|blob)|MANIFEST-\d+|marker\..*\d)$`)
 
 // needed reports whether a member needs the file with this name, now or at its next start.
-func needed(name string) bool { return logOrStore.MatchString(name) || datadir.IsNeededMarker(name) }
+func needed(name string) bool { return logOrStore().MatchString(name) || datadir.IsNeededMarker(name) }
 
 // FS is a file system with directories whose files are kept.
 type FS struct {

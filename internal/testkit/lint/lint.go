@@ -48,7 +48,7 @@ type Rule struct {
 // Rules returns all rules.
 func Rules() []Rule {
 	return []Rule{
-		layerOrder, bannedImports, noGoroutines, fileNames, noMachinePaths, noDeadLinks, noSleepInTests,
+		layerOrder, bannedImports, noGoroutines, fileNames, noMachinePaths, noDeadLinks, noSleepInTests, lazyPatterns,
 	}
 }
 

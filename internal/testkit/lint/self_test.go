@@ -29,6 +29,10 @@ func TestRulesCatch(t *testing.T) {
 		{"no-goroutines", "internal/storage/store/x.go", code("func f() {", "\tgo f()", "}"), "store: no goroutine"},
 		{"no-goroutines", "internal/cluster/node/x.go", code("func f() {", "\tgo f()", "}"), ""},
 
+		{"lazy-patterns", "internal/cli/x.go", code(`var x = regexp.MustCompile("a")`), "use lazy.Regexp"},
+		{"lazy-patterns", "internal/cli/x.go", code(`var x = lazy.Regexp("(")`), "missing closing )"},
+		{"lazy-patterns", "internal/cli/x.go", code(`var x = lazy.Regexp("a")`), ""},
+
 		{"file-names", "internal/x/string_util.go", plain, "string_util"},
 		{"file-names", "internal/x/types_test.go", plain, "types"},
 		{"file-names", "internal/common/x.go", plain, "common"},

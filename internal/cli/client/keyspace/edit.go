@@ -9,7 +9,6 @@ import (
 	"os"
 	"os/exec"
 	"path"
-	"regexp"
 
 	"github.com/spf13/cobra"
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -20,6 +19,7 @@ import (
 	"holdfast/internal/cli/connect"
 	"holdfast/internal/cli/keyfile"
 	"holdfast/internal/cli/output"
+	"holdfast/internal/lib/lazy"
 )
 
 // EditCommand returns the command edit.
@@ -40,7 +40,7 @@ the key meanwhile. The key keeps its lease. A final line break that the editor a
 }
 
 // fileExtension matches the end of a key from which an editor learns the syntax.
-var fileExtension = regexp.MustCompile(`\.[a-z]{1,8}$`)
+var fileExtension = lazy.Regexp(`\.[a-z]{1,8}$`)
 
 // editKey edits a key in a temporary file. If the text cannot be saved, the file stays.
 func editKey(c *connect.Connector, cmd *cobra.Command, key string) error {
@@ -57,7 +57,7 @@ func editKey(c *connect.Connector, cmd *cobra.Command, key string) error {
 	if !keyfile.IsText(string(stored.Value)) {
 		return errors.New(`the value is binary, and an editor would damage it: use "holdfast put"`)
 	}
-	file, err := os.CreateTemp("", "holdfast-edit-*"+fileExtension.FindString(path.Base(key)))
+	file, err := os.CreateTemp("", "holdfast-edit-*"+fileExtension().FindString(path.Base(key)))
 	if err != nil {
 		return err
 	}

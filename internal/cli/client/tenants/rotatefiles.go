@@ -9,7 +9,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -17,6 +16,7 @@ import (
 	"holdfast/internal/cli/connect"
 	"holdfast/internal/cli/credfile"
 	"holdfast/internal/lib/directory"
+	"holdfast/internal/lib/lazy"
 	"holdfast/internal/lib/tlsconf"
 )
 
@@ -121,7 +121,7 @@ func publish(files credentialFiles, user string, c *credential) error {
 func unstage(files credentialFiles, user string) error { return removeAll(stagedPaths(files, user)) }
 
 // temporaryName matches the file in which package directory prepares a user's file or its staged copy.
-var temporaryName = regexp.MustCompile(`^\.(.+?)(?:\.new)?\.\d+$`)
+var temporaryName = lazy.Regexp(`^\.(.+?)(?:\.new)?\.\d+$`)
 
 // removeTemporaries removes the hidden copies of the users' files that a killed run has left in dir. They have live
 // credentials, and dir is handed out. A run that is still writing one fails, and can be repeated.
@@ -138,7 +138,7 @@ func removeTemporaries(files credentialFiles, dir string, users []string) error 
 	}
 	var paths []string
 	for _, entry := range entries {
-		if match := temporaryName.FindStringSubmatch(entry.Name()); match != nil && isOfUser[match[1]] {
+		if match := temporaryName().FindStringSubmatch(entry.Name()); match != nil && isOfUser[match[1]] {
 			paths = append(paths, filepath.Join(dir, entry.Name()))
 		}
 	}

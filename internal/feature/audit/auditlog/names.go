@@ -4,21 +4,22 @@ import (
 	"cmp"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
+
+	"holdfast/internal/lib/lazy"
 )
 
 // logrotateSuffix matches what logrotate appends to the name of a file: a number or a date.
-var logrotateSuffix = regexp.MustCompile(`(\.\d{1,4}|[-.]\d{4}-?\d\d-?\d\d[-_T\d]*)(\.gz)?$`)
+var logrotateSuffix = lazy.Regexp(`(\.\d{1,4}|[-.]\d{4}-?\d\d-?\d\d[-_T\d]*)(\.gz)?$`)
 
 // rotatedSuffix matches the end of the name of a file that a member has rotated.
-var rotatedSuffix = regexp.MustCompile(`-\d{4}-\d\d-\d\dT\d\d-\d\d-\d\d\.\d{3}(\.[^./]*)?(\.gz)?$`)
+var rotatedSuffix = lazy.Regexp(`-\d{4}-\d\d-\d\dT\d\d-\d\d-\d\d\.\d{3}(\.[^./]*)?(\.gz)?$`)
 
 // IsRotated reports whether a name is that of a rotated file.
 func IsRotated(name string) bool {
-	return logrotateSuffix.MatchString(name) || rotatedSuffix.MatchString(name)
+	return logrotateSuffix().MatchString(name) || rotatedSuffix().MatchString(name)
 }
 
 // Files returns the names of the audit file at path and of the rotated files beside it, oldest first. A member's rotated files
@@ -40,7 +41,7 @@ func Files(path string) ([]string, error) {
 		}
 		if _, ownRotation := rotationTime(path, name, time.UTC); ownRotation {
 			files = append(files, name)
-		} else if suffix, ok := strings.CutPrefix(name, path); ok && suffix != "" && logrotateSuffix.FindString(suffix) == suffix {
+		} else if suffix, ok := strings.CutPrefix(name, path); ok && suffix != "" && logrotateSuffix().FindString(suffix) == suffix {
 			if l, err := firstLine(name); l.Line > 0 || err != nil { // logrotate rotates empty files, too
 				files, first[name] = append(files, name), l.Line
 			}

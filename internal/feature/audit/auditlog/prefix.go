@@ -3,10 +3,11 @@ package auditlog
 import (
 	"bytes"
 	"fmt"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
+
+	"holdfast/internal/lib/lazy"
 )
 
 // SetBounds records the lowest and the highest key of a change that has more than MaxKeys keys.
@@ -16,7 +17,7 @@ func (l *Line) SetBounds(first, last []byte) {
 }
 
 // keysInRequest matches a key in Line.Request, and the end of its range if it has one. Three dots follow a shortened key.
-var keysInRequest = regexp.MustCompile(`\b(?:key|first_key):("(?:[^"\\]|\\.)*")(\.\.\.)?(?: (range_end|last_key):("(?:[^"\\]|\\.)*")(\.\.\.)?)?`)
+var keysInRequest = lazy.Regexp(`\b(?:key|first_key):("(?:[^"\\]|\\.)*")(\.\.\.)?(?: (range_end|last_key):("(?:[^"\\]|\\.)*")(\.\.\.)?)?`)
 
 // MayAffect reports whether the line may concern a key with this prefix: it names such a key, or a range that can hold
 // one. Long keys and long lists of keys are shortened in a line, so in doubt the answer is true.
@@ -29,7 +30,7 @@ func (l *Line) MayAffect(prefix string) bool {
 	}
 	reaches := func(first string) bool { return first <= prefix || strings.HasPrefix(first, prefix) }
 	bounded := false
-	for _, m := range keysInRequest.FindAllStringSubmatch(l.Request, -1) {
+	for _, m := range keysInRequest().FindAllStringSubmatch(l.Request, -1) {
 		// m[1] and m[4] are the quoted bounds, m[2] and m[5] the dots after a shortened one, m[3] the name of the upper one.
 		first, _ := strconv.Unquote(m[1])
 		last, _ := strconv.Unquote(m[4])

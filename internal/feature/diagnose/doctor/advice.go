@@ -2,18 +2,18 @@ package doctor
 
 import (
 	"cmp"
-	"regexp"
 	"slices"
 	"strings"
 
 	"holdfast/internal/feature/diagnose/remedy"
+	"holdfast/internal/lib/lazy"
 	"holdfast/internal/lib/shell"
 )
 
 // quotedCommand matches the commands in an advice, which are in quotes. They are printed ready to be typed: replaced
 // placeholders are quoted for the shell, and client commands get the flags with which the doctor has reached the
 // cluster.
-var quotedCommand = regexp.MustCompile(`"holdfast [^"]+"`)
+var quotedCommand = lazy.Regexp(`"holdfast [^"]+"`)
 
 // offlineCommands lists the commands of holdfast that do not talk to a cluster.
 var offlineCommands = []string{"import", "inspect", "doctor", "restore", "recover", "key new", "archive verify",
@@ -30,7 +30,7 @@ func isOneOf(commands []string, line string) bool {
 const onlyTheManual = ""
 
 // remedyMark stands for a remedy. A step has at most one, and is left out with it.
-var remedyMark = regexp.MustCompile(`\{remedy:([a-z-]+)\}`)
+var remedyMark = lazy.Regexp(`\{remedy:([a-z-]+)\}`)
 
 // shape returns what the preconditions of remedies read.
 func (f *facts) shape() remedy.Shape {
@@ -59,7 +59,7 @@ func (w renderer) stepsOf(id, advice string, fill func(string) string) (steps []
 	}
 	for line := range strings.SplitSeq(advice, "\n") {
 		holds := remedy.Unknown
-		if mark := remedyMark.FindStringSubmatch(line); mark != nil {
+		if mark := remedyMark().FindStringSubmatch(line); mark != nil {
 			var text string
 			text, holds = remedy.Named(mark[1]).For(shape)
 			line = strings.Replace(line, mark[0], text, 1)
@@ -86,7 +86,7 @@ func (w renderer) advise(advice string, fill func(string) string) Step {
 	var b strings.Builder
 	var firstCommand string
 	for {
-		span := quotedCommand.FindStringIndex(advice)
+		span := quotedCommand().FindStringIndex(advice)
 		if span == nil {
 			b.WriteString(fill(advice))
 			return Step{Text: shell.Text(b.String()), Command: shell.Text(firstCommand)}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -13,6 +12,7 @@ import (
 
 	"holdfast/internal/feature/diagnose/remedy"
 	"holdfast/internal/lib/invariant"
+	"holdfast/internal/lib/lazy"
 	"holdfast/internal/lib/shell"
 )
 
@@ -46,7 +46,7 @@ type (
 const reportedReason = "reported reason"
 
 var (
-	placeholder = regexp.MustCompile(`\{[a-z]+\}`)
+	placeholder = lazy.Regexp(`\{[a-z]+\}`)
 	withoutAt   = strings.NewReplacer("member at {endpoint}", "member {endpoint}",
 		"learner at {endpoint}", "learner {endpoint}")
 )
@@ -87,7 +87,7 @@ func (w renderer) writeFinding(f finding) written {
 		values[pair[0].(string)] = pair[1]
 	}
 	fill := func(text string) string {
-		return placeholder.ReplaceAllStringFunc(text, func(name string) string {
+		return placeholder().ReplaceAllStringFunc(text, func(name string) string {
 			value, ok := values[strings.Trim(name, "{}")]
 			invariant.Check(ok, "a text of %s says %s, which stands for nothing", c.id, name)
 			return w.write(value)

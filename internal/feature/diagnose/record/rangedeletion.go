@@ -2,13 +2,13 @@ package record
 
 import (
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
 
 	"holdfast/internal/feature/diagnose/remedy"
 	"holdfast/internal/lib/event"
+	"holdfast/internal/lib/lazy"
 	"holdfast/internal/lib/shell"
 	"holdfast/internal/state/machine"
 )
@@ -26,12 +26,12 @@ func isRangeDeletion(e *recorded) bool {
 	return event.Kind(e.Kind) == event.Deletions && strings.HasPrefix(e.Subject, callSubject)
 }
 
-var numbers = regexp.MustCompile(`\d+`)
+var numbers = lazy.Regexp(`\d+`)
 
 // jobOf is the same for calls that look like one job: they have one caller, one prefix apart from its numbers, and one
 // order of magnitude. The caller alone is not enough, because a job and an operator may share a user and a machine.
 func jobOf(e *recorded) string {
-	return fmt.Sprintln(e.Culprit, numbers.ReplaceAllString(e.Topic, "0"), magnitudeOf(e))
+	return fmt.Sprintln(e.Culprit, numbers().ReplaceAllString(e.Topic, "0"), magnitudeOf(e))
 }
 
 // magnitudeOf returns a text such as "100 to 999" for the number of deleted keys.

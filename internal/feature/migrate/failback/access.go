@@ -51,7 +51,7 @@ func (t *target) readAccess(ctx context.Context) (*access, error) {
 	if err != nil {
 		return nil, fmt.Errorf("list the users of the etcd: %w", err)
 	}
-	for _, name := range slices.DeleteFunc(users.Users, replayerName.MatchString) {
+	for _, name := range slices.DeleteFunc(users.Users, replayerName().MatchString) {
 		u, err := call(ctx, t.auth.UserGet, &pb.AuthUserGetRequest{Name: name})
 		if err != nil {
 			return nil, fmt.Errorf("read the user %q of the etcd: %w", name, err)
@@ -200,7 +200,7 @@ func closedRoles(here *access, name string) []string {
 // for the failback's own users, or it is new there and the etcd is too old to accept a password hash.
 func (r *run) takesUsers(here *access) error {
 	for _, name := range slices.Sorted(maps.Keys(here.users)) {
-		if replayerName.MatchString(name) {
+		if replayerName().MatchString(name) {
 			return fmt.Errorf("this cluster has the user %q, and a return needs names of that form at the etcd", name)
 		}
 		if name != root && r.targetAccess.users[name] == nil && len(here.users[name].hash) > 0 && !r.target.takesHashes() {
@@ -258,7 +258,7 @@ func (r *run) syncAccess(ctx context.Context, here *access) error {
 		}
 	}
 	for name, want := range here.users {
-		if name == root || replayerName.MatchString(name) {
+		if name == root || replayerName().MatchString(name) {
 			continue // root opens the target in the end
 		}
 		if err := r.syncUser(ctx, name, want); err != nil {

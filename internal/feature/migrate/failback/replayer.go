@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	mathrand "math/rand/v2"
-	"regexp"
 	"slices"
 	"time"
 
@@ -15,6 +14,7 @@ import (
 	"google.golang.org/grpc"
 
 	"holdfast/internal/holdfastpb"
+	"holdfast/internal/lib/lazy"
 	"holdfast/internal/lib/throttle"
 )
 
@@ -35,7 +35,7 @@ const (
 )
 
 // replayerName matches the users of replayers. The name is a part of each request, so it is no longer than "root".
-var replayerName = regexp.MustCompile(`^~[A-Z2-7]{3}$`)
+var replayerName = lazy.Regexp(`^~[A-Z2-7]{3}$`)
 
 var errSuperseded = errors.New("another process has taken over the etcd")
 
@@ -80,7 +80,7 @@ func (r *run) settle(ctx context.Context) error {
 // replayers returns the users of replayers at the target.
 func (t *target) replayers(ctx context.Context) ([]string, error) {
 	list, err := call(ctx, t.auth.UserList, &pb.AuthUserListRequest{})
-	return slices.DeleteFunc(list.GetUsers(), func(name string) bool { return !replayerName.MatchString(name) }), err
+	return slices.DeleteFunc(list.GetUsers(), func(name string) bool { return !replayerName().MatchString(name) }), err
 }
 
 // deleteReplayers deletes the users of all replayers but that of the connection.
@@ -103,7 +103,7 @@ func (r *run) outlastReplayers(ctx context.Context) {
 // confirm checks that the temporary user of this connection still exists at the etcd, and records the time. It returns
 // errSuperseded if another process has deleted the user to take over. A connection as root needs no check.
 func (t *target) confirm(ctx context.Context) error {
-	if !replayerName.MatchString(t.user) {
+	if !replayerName().MatchString(t.user) {
 		return nil
 	}
 	asked := time.Now()
@@ -127,7 +127,7 @@ func (t *target) confirmedWithin(d time.Duration) bool {
 // within confirmedFor: another process may have taken over and be about to disable authentication, after which the etcd would
 // refuse nothing.
 func (t *target) Invoke(ctx context.Context, method string, request, reply any, o ...grpc.CallOption) error {
-	for replayerName.MatchString(t.user) && !t.confirmedWithin(confirmedFor) {
+	for replayerName().MatchString(t.user) && !t.confirmedWithin(confirmedFor) {
 		if err := t.confirm(ctx); err != nil {
 			return err
 		}

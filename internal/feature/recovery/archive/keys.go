@@ -6,12 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"sync"
 
 	"holdfast/internal/feature/recovery/objstore"
 	"holdfast/internal/lib/crypt"
+	"holdfast/internal/lib/lazy"
 )
 
 // A timeline is encrypted if its folder "keys" has a key object. A key object holds the wrappings of one data key. Data keys
@@ -24,9 +24,7 @@ const (
 )
 
 // keyName matches the name of a key object: the timeline, the number and id of the data key, a generation, and a unique suffix.
-var keyName = sync.OnceValue(func() *regexp.Regexp {
-	return regexp.MustCompile(`^([0-9a-f]{16})-([0-9a-f]{8})-([0-9a-f]{16})-([0-9a-f]{8})-[0-9a-f]{8}$`)
-})
+var keyName = lazy.Regexp(`^([0-9a-f]{16})-([0-9a-f]{8})-([0-9a-f]{16})-([0-9a-f]{8})-[0-9a-f]{8}$`)
 
 // errKeyObjectsLost is the error for an encrypted file in a timeline that looks plain.
 var errKeyObjectsLost = errors.New(`the folder "keys" of its line is missing or empty`)

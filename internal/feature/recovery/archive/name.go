@@ -4,13 +4,12 @@ import (
 	"cmp"
 	"fmt"
 	"iter"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/lib/lazy"
 )
 
 // File is a file of a timeline, as its name describes it. A segment has the changes after Start and up to End. A base
@@ -36,10 +35,8 @@ func (f *File) Name() string {
 }
 
 var (
-	fileName = sync.OnceValue(func() *regexp.Regexp {
-		return regexp.MustCompile(`^([0-9a-f]{16})-([0-9a-f]{16})-([0-9a-f]{16})-([0-9a-f]{16})-([0-9a-z]+)$`)
-	})
-	timelineName = regexp.MustCompile(`^[0-9a-f]{16}$`)
+	fileName     = lazy.Regexp(`^([0-9a-f]{16})-([0-9a-f]{16})-([0-9a-f]{16})-([0-9a-f]{16})-([0-9a-z]+)$`)
+	timelineName = lazy.Regexp(`^[0-9a-f]{16}$`)
 )
 
 // parseFile parses a name as File.Name makes it, without the folder: revision and index of the start, the same of the end, and
@@ -70,7 +67,7 @@ func parseHex(fields []string) []uint64 {
 func TimelineFolder(backupID uint64) string { return fmt.Sprintf("%016x", backupID) }
 
 // IsTimeline reports whether a folder may hold a timeline.
-func IsTimeline(name string) bool { return timelineName.MatchString(strings.TrimSuffix(name, "/")) }
+func IsTimeline(name string) bool { return timelineName().MatchString(strings.TrimSuffix(name, "/")) }
 
 // writer returns the id of the process that wrote the file.
 func (f *File) writer() string { return f.Unique[:min(len(f.Unique), 16)] }

@@ -3,13 +3,13 @@ package archive
 import (
 	"context"
 	"errors"
-	"regexp"
 	"strconv"
 	"time"
 
 	"holdfast/internal/feature/recovery/objstore"
 	"holdfast/internal/lib/codec"
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/lib/lazy"
 	"holdfast/internal/storage/store"
 )
 
@@ -71,7 +71,7 @@ func (tl *Timeline) RestoredRevision(ctx context.Context) (ident.Revision, error
 	return ident.Revision(in.Uint64()), err
 }
 
-var aboutCluster = regexp.MustCompile(`Holdfast cluster ([0-9a-f]{1,16}) has`)
+var aboutCluster = lazy.Regexp(`Holdfast cluster ([0-9a-f]{1,16}) has`)
 
 // Cluster returns the cluster that the timeline's description names, or 0. It needs no key.
 func (tl *Timeline) Cluster(ctx context.Context) (ident.ClusterID, error) {
@@ -86,7 +86,7 @@ func (tl *Timeline) guessOrigin(ctx context.Context, files []File) (o Origin, er
 	if err != nil && !errors.Is(err, objstore.ErrNotFound) {
 		return o, err
 	}
-	if m := aboutCluster.FindSubmatch(text); m != nil {
+	if m := aboutCluster().FindSubmatch(text); m != nil {
 		id, _ := strconv.ParseUint(string(m[1]), 16, 64) // 16 digits fit
 		o.Cluster = ident.ClusterID(id)
 	}

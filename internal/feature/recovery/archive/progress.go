@@ -4,13 +4,12 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
-	"regexp"
 	"slices"
-	"sync"
 	"time"
 
 	"holdfast/internal/lib/codec"
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/lib/lazy"
 )
 
 // Progress is a writer's record of how far a timeline has come. With it a reader notices that the last files are missing,
@@ -39,9 +38,7 @@ const (
 	maxRanges      = 1024 // in one record; older ones are left out
 )
 
-var progressName = sync.OnceValue(func() *regexp.Regexp {
-	return regexp.MustCompile(`^([0-9a-f]{16})-([0-9a-f]{16})-([0-9a-f]{16})-([0-9a-z]+)$`)
-})
+var progressName = lazy.Regexp(`^([0-9a-f]{16})-([0-9a-f]{16})-([0-9a-f]{16})-([0-9a-z]+)$`)
 
 func (tl *Timeline) progressPath(p Progress) string {
 	return tl.join(fmt.Sprintf("%s/%016x-%016x-%016x-%s", progressFolder, uint64(p.End.Revision), uint64(p.End.Index), p.Time.UnixNano(), p.Writer))

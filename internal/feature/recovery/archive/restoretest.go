@@ -3,12 +3,11 @@ package archive
 import (
 	"context"
 	"fmt"
-	"regexp"
 	"slices"
-	"sync"
 	"time"
 
 	"holdfast/internal/lib/ident"
+	"holdfast/internal/lib/lazy"
 )
 
 // RestoreTest is the result of reading a state from the archive and comparing it with the store.
@@ -22,9 +21,7 @@ type RestoreTest struct {
 // restoreTestFolder is the folder of their results. A name has time, revision and duration, and the object the failure.
 const restoreTestFolder = "trials"
 
-var restoreTestName = sync.OnceValue(func() *regexp.Regexp {
-	return regexp.MustCompile(`^([0-9a-f]{16})-([0-9a-f]{16})-([0-9a-f]{16})$`)
-})
+var restoreTestName = lazy.Regexp(`^([0-9a-f]{16})-([0-9a-f]{16})-([0-9a-f]{16})$`)
 
 // WriteRestoreTest writes the result of a restore test into the timeline, and removes older ones.
 func (tl *Timeline) WriteRestoreTest(ctx context.Context, t RestoreTest) error {

@@ -2,9 +2,9 @@ package archive
 
 import (
 	"fmt"
-	"regexp"
 	"time"
 
+	"holdfast/internal/lib/lazy"
 	"holdfast/internal/lib/timetext"
 )
 
@@ -47,11 +47,11 @@ func (r TimeRange) suffix() string {
 	return fmt.Sprintf("t%016x%016x", r.earliest, r.latest)
 }
 
-var timeRangeSuffix = regexp.MustCompile(`^([0-9a-f]+)t([0-7][0-9a-f]{15})([0-7][0-9a-f]{15})$`)
+var timeRangeSuffix = lazy.Regexp(`^([0-9a-f]+)t([0-7][0-9a-f]{15})([0-7][0-9a-f]{15})$`)
 
 // cutTimeRange splits the last field of a file's name into File.Unique and File.Times.
 func cutTimeRange(field string) (unique string, r TimeRange) {
-	if match := timeRangeSuffix.FindStringSubmatch(field); match != nil {
+	if match := timeRangeSuffix().FindStringSubmatch(field); match != nil {
 		times := parseHex(match[2:])
 		if r = (TimeRange{int64(times[0]), int64(times[1])}); r.known() {
 			return match[1], r

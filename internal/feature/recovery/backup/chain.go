@@ -73,7 +73,7 @@ func List(fs vfs.FS, path string) (chains []Chain, err error) {
 func chainsOf(fs vfs.FS, path string, entries []string, checkFrom uint64) (chains []Chain) {
 	copies := map[string][]string{} // by the uncompressed name, which comes first
 	for _, name := range slices.Sorted(slices.Values(entries)) {
-		if namePattern.MatchString(name) {
+		if namePattern().MatchString(name) {
 			copies[uncompressedName(name)] = append(copies[uncompressedName(name)], name)
 		}
 	}

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"math"
-	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -15,6 +14,7 @@ import (
 	"holdfast/internal/lib/crypt"
 	"holdfast/internal/lib/decompress"
 	"holdfast/internal/lib/directory"
+	"holdfast/internal/lib/lazy"
 )
 
 const (
@@ -23,7 +23,7 @@ const (
 )
 
 // namePattern matches the names of the files: number, kind, and the endings that compression programs have added.
-var namePattern = regexp.MustCompile(`^([0-9]{6,19})-(full|changes)\.backup((?:\.(?:` + decompress.Extensions + `))*)$`)
+var namePattern = lazy.Regexp(`^([0-9]{6,19})-(full|changes)\.backup((?:\.(?:` + decompress.Extensions + `))*)$`)
 
 func fileName(h *Header) string {
 	what := "changes"
@@ -34,7 +34,7 @@ func fileName(h *Header) string {
 }
 
 func uncompressedName(name string) string {
-	return strings.TrimSuffix(name, namePattern.FindStringSubmatch(name)[3])
+	return strings.TrimSuffix(name, namePattern().FindStringSubmatch(name)[3])
 }
 
 // Dir is a directory of backups that is locked for writing.
@@ -68,7 +68,7 @@ func Open(fs vfs.FS, path string) (*Dir, error) {
 		return nil, errors.Join(fmt.Errorf("look for backups: %w", err), lock.Close())
 	}
 	for _, name := range entries {
-		if final, unfinished := strings.CutSuffix(name, tempSuffix); unfinished && namePattern.MatchString(final) && final == uncompressedName(final) {
+		if final, unfinished := strings.CutSuffix(name, tempSuffix); unfinished && namePattern().MatchString(final) && final == uncompressedName(final) {
 			if err := fs.Remove(fs.PathJoin(path, name)); err != nil {
 				return nil, errors.Join(fmt.Errorf("remove an unfinished backup: %w", err), lock.Close())
 			}
@@ -85,7 +85,7 @@ func (d *Dir) readFrom(number, checkFrom uint64) {
 	var earlier, wanted []string
 	for _, name := range d.unread {
 		switch {
-		case !namePattern.MatchString(name):
+		case !namePattern().MatchString(name):
 		case numberIn(name) < number:
 			earlier = append(earlier, name)
 		default:
@@ -134,17 +134,17 @@ func missingBetween(earlier, later uint64) bool {
 // lastFull returns the number of the last full backup among the entries of a directory, or 0.
 func lastFull(entries []string) (number uint64) {
 	for _, name := range entries {
-		if namePattern.MatchString(name) && namedFull(name) {
+		if namePattern().MatchString(name) && namedFull(name) {
 			number = max(number, numberIn(name))
 		}
 	}
 	return number
 }
 
-func namedFull(name string) bool { return namePattern.FindStringSubmatch(name)[2] == "full" }
+func namedFull(name string) bool { return namePattern().FindStringSubmatch(name)[2] == "full" }
 
 // numberIn returns the number in the name of a file, which is known even if the file is damaged.
 func numberIn(name string) uint64 {
-	n, _ := strconv.ParseUint(namePattern.FindStringSubmatch(name)[1], 10, 64) // 19 digits fit
+	n, _ := strconv.ParseUint(namePattern().FindStringSubmatch(name)[1], 10, 64) // 19 digits fit
 	return n
 }

@@ -169,7 +169,7 @@ func TestNumbersFromTheClock(t *testing.T) {
 		t.Errorf("the copy has %s, and gives %v, %v", describe(chains), chain, err)
 	}
 	for _, now := range []time.Time{{}, time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC)} {
-		if name := fileName(&Header{Number: firstNumber(now)}); !namePattern.MatchString(name) {
+		if name := fileName(&Header{Number: firstNumber(now)}); !namePattern().MatchString(name) {
 			t.Errorf("the name at %v is %s", now, name)
 		}
 	}

@@ -5,12 +5,12 @@ import (
 	"context"
 	"fmt"
 	"net/url"
-	"regexp"
 	"strings"
-	"sync"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
+
+	"holdfast/internal/lib/lazy"
 )
 
 // defaultRegion is the region that every store takes as a first guess.
@@ -80,13 +80,13 @@ const amazonDomain = `\.amazonaws\.(?:com|com\.cn|eu)$`
 
 var (
 	// amazonPublicHost matches the ordinary hosts of Amazon S3, with or without a region.
-	amazonPublicHost = lazyPattern(`^s3(?:-external-1|(?:\.dualstack)?[.-][a-z]+(?:-[a-z]+)+-\d+)?` +
+	amazonPublicHost = lazy.Regexp(`^s3(?:-external-1|(?:\.dualstack)?[.-][a-z]+(?:-[a-z]+)+-\d+)?` +
 		amazonDomain)
 	// amazonRegionalHost also matches the hosts for FIPS and PrivateLink, and captures the region.
-	amazonRegionalHost = lazyPattern(`(?:^|\.)s3(?:-fips)?(?:\.dualstack)?[.-]([a-z]+(?:-[a-z]+)+-\d+)` +
+	amazonRegionalHost = lazy.Regexp(`(?:^|\.)s3(?:-fips)?(?:\.dualstack)?[.-]([a-z]+(?:-[a-z]+)+-\d+)` +
 		`(?:\.vpce)?` + amazonDomain)
 	// takesBucketInHost matches the endpoints with a DNS name for each bucket, beside Amazon's regional ones.
-	takesBucketInHost = lazyPattern(`^storage\.googleapis\.com$|aliyuncs\.com$|^s3(?:-external-1)?` + amazonDomain)
+	takesBucketInHost = lazy.Regexp(`^storage\.googleapis\.com$|aliyuncs\.com$|^s3(?:-external-1)?` + amazonDomain)
 )
 
 // regionInHost returns the region that one of Amazon's hosts names, or "".
@@ -95,9 +95,4 @@ func regionInHost(host string) string {
 		return m[1]
 	}
 	return ""
-}
-
-// lazyPattern compiles a pattern at its first use, so that commands without a bucket do not pay for it.
-func lazyPattern(pattern string) func() *regexp.Regexp {
-	return sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(pattern) })
 }
