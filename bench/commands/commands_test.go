@@ -15,7 +15,7 @@ import (
 
 // TestTinyRun runs each row once with the input that has all of them.
 func TestTinyRun(t *testing.T) {
-	settleLimit = 10 * time.Millisecond
+	settleLimit, shortRuns = 10*time.Millisecond, 1
 	p, err := findPrograms("", launch.DebianEtcd)
 	if p.holdfast == "" || err != nil && !errors.Is(err, launch.ErrUnavailable) {
 		t.Fatal(err)

@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -21,6 +22,7 @@ type cost struct {
 	time             time.Duration
 	cpu, memberCPU   time.Duration // the member's includes the flushes that follow the row
 	peak, memberPeak int64
+	runs             int // of which this is one, if the command has run several times
 }
 
 func (c cost) allCPU() time.Duration { return c.cpu + c.memberCPU }
@@ -46,7 +48,7 @@ func (t *trial) measure(run func() (cost, error)) (cost, error) {
 		return c, err
 	}
 	after, errCPU := usage.Settle(t.ctx, pid, settleLimit)
-	c.memberCPU = after - before
+	c.memberCPU = (after - before) / time.Duration(max(c.runs, 1))
 	c.memberPeak, err = usage.PeakBytes(pid)
 	return c, errors.Join(errCPU, err)
 }
@@ -105,7 +107,7 @@ func (t *trial) commandOf(r row) *exec.Cmd {
 		}
 	}
 	cmd := exec.CommandContext(t.ctx, program, args...)
-	cmd.Dir, cmd.Env = t.dir, t.env
+	cmd.Dir, cmd.Env = t.dir, slices.Concat(t.env, r.env)
 	return cmd
 }
 

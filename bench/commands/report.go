@@ -122,6 +122,14 @@ func (r report) printAims(out io.Writer) {
 				name, ratio, startAim, verdict(ratio, startAim))
 		}
 	}
+	if collecting, ran := r.full[collectingRow]; ran {
+		fmt.Fprintf(out, "get takes %.1f ms of CPU time, and %.1f ms without its late first collection.\n",
+			1000*r.full["get"].cpu.Seconds(), 1000*collecting.cpu.Seconds())
+	}
+	if theirs, ran := r.etcd[outageRow]; ran {
+		ratio := r.full[outageRow].time.Seconds() / theirs.time.Seconds()
+		fmt.Fprintf(out, "%s takes %.2f times the time of etcd. The aim is 1: %s.\n", outageRow, ratio, verdict(ratio, 1))
+	}
 }
 
 func verdict(ratio, aim float64) string {

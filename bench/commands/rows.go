@@ -12,7 +12,8 @@ type row struct {
 	// page is the path and the body of a request of the console. A row has that or a line.
 	page, body string
 	stdin      string
-	saveAs     string // a file that keeps the standard output
+	env        []string // further variables
+	saveAs     string   // a file that keeps the standard output
 	// says is a regular expression for the beginning or the end of the output. Its named groups become words.
 	says    string
 	leaves  string // a file that the command must write
@@ -21,6 +22,8 @@ type row struct {
 	endless bool
 	// done, if set, tells when an endless command that says nothing has done its job.
 	done func(*trial) (bool, error)
+	// run, if set, takes the place of trial.command.
+	run func(*trial, row) (cost, error)
 
 	job     job
 	streams bool // its memory does not grow with its job
@@ -104,13 +107,14 @@ var fileRows = []row{
 
 var smallRows = []row{
 	{name: "put", line: "put /one value", says: `OK`, etcd: etcdctl},
-	{name: "get", line: "get /one", says: `value`, etcd: etcdctl},
+	{name: "get", line: "get /one", says: `value`, etcd: etcdctl, run: (*trial).medianRun},
+	{name: collectingRow, line: "get /one", env: []string{"GOGC=100"}, says: `value`, run: (*trial).medianRun},
 	{name: "edit", line: "edit /one", says: `OK`},
 	{name: "txn", line: "txn", stdin: "version(\"/one\") > \"0\"\n\nput /one again\n\n\n", says: `SUCCESS`,
 		etcd: etcdctl},
 	{name: "del", line: "del /one", says: `1`, etcd: etcdctl},
 	{name: "undelete", line: "undelete /one --yes", says: undone},
-	{name: "lock", line: "lock /door -- echo held", says: `held`, etcd: etcdctl},
+	{name: "lock", line: "lock /door -- echo held", says: `held`, etcd: etcdctl, run: (*trial).medianRun},
 	{name: "lock --limit", line: "lock /slots --limit=2 --holder=h --keep=1h", says: `/slots`},
 	{name: "unlock", line: "unlock /slots --holder=h", says: `\w`},
 	{name: "elect", line: "elect /boss candidate", says: `candidate`, endless: true, etcd: etcdctl},
@@ -140,6 +144,9 @@ var snapshotRows = []row{
 	{name: "snapshot status", line: "snapshot status saved.db", says: `, \d+, \d+`, job: linear, etcd: etcdutl},
 	{name: "snapshot restore", line: "snapshot restore saved.db --data-dir=from-snapshot",
 		says: `Made from-snapshot|restored snapshot`, job: linear, etcd: etcdutl},
+	{name: outageRow, says: `Made .*started|restored snapshot`, job: linear, etcd: etcdutl, run: (*trial).restoreAndStart,
+		line: "snapshot restore saved.db --data-dir={restored} --initial-cluster=default={restoredPeer} " +
+			"--initial-advertise-peer-urls={restoredPeer}"},
 	{name: "import", says: `imported`, job: linear, prepare: (*trial).planCopy,
 		line: "import saved.db --data-dir=imported --initial-cluster=default={peer} " +
 			"--initial-advertise-peer-urls={peer}"},

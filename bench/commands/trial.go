@@ -91,6 +91,9 @@ func (t *trial) runRow(ctx context.Context, r row) (cost, error) {
 	if r.page != "" {
 		return t.measure(func() (cost, error) { return t.request(r) })
 	}
+	if r.run != nil {
+		return t.measure(func() (cost, error) { return r.run(t, r) })
+	}
 	return t.measure(func() (cost, error) { return t.command(r) })
 }
 
