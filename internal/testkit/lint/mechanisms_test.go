@@ -59,10 +59,13 @@ func usedNames(tree Tree) map[string]bool {
 	return used
 }
 
-// isRow reports whether name is a row of the benchmark, a pair of work and hardware, or a Go benchmark. The benchmarks
+// isRow reports whether name is a row of a benchmark, a pair of work and hardware, or a Go benchmark. The benchmarks
 // are in another module and join some names at run time, so it looks for the parts of those.
 func isRow(used map[string]bool, name string) bool {
 	has := func(folder, text string) bool { return used[folder+`."`+text+`"`] }
+	if command, isCommand := strings.CutPrefix(name, "commands: "); isCommand {
+		return has("commands", command)
+	}
 	if work, hardware, isPair := strings.Cut(strings.TrimSuffix(name, "+used"), "@"); isPair {
 		return has("hardware", work) && has("hardware", hardware)
 	}
