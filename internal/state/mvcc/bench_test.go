@@ -153,25 +153,6 @@ func BenchmarkPut(b *testing.B) {
 	}
 }
 
-// BenchmarkCompact measures the deleting of one replaced version.
-func BenchmarkCompact(b *testing.B) {
-	w := newHarness(b, vfs.NewMem(), Options{})
-	value := make([]byte, 256)
-	for at := 0; at <= b.N; at += 1000 {
-		w.do(func(wr *Writer) {
-			for i := range 1000 {
-				wr.Put(benchKey(i), value, 0)
-			}
-		})
-	}
-	w.compact(ident.Revision(w.s.Revision()))
-	b.ReportAllocs()
-	b.ResetTimer()
-	start := cpu()
-	defer func() { b.ReportMetric((cpu()-start)/float64(b.N), "cpu-ns/op") }()
-	w.deleteAll()
-}
-
 // BenchmarkPutGrowing measures a put of 256 bytes in batches of 50 commands. The store is on disk
 // and grows to a million keys. The CPU time includes flushes and Pebble's compactions.
 func BenchmarkPutGrowing(b *testing.B) {

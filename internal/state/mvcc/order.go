@@ -122,9 +122,9 @@ func (o *orderWalk) decode(key []byte, mod ident.Revision, value []byte) (Row, u
 	return row, sub, err
 }
 
-// sub returns the sub revision of the version of key at revision mod, or 0 if none is stored. Versions must be asked
-// for in the order of the store, because the iterator only moves forward.
-func (o *orderWalk) sub(key []byte, mod ident.Revision) (uint32, error) {
+// find returns the key of the record of the version of key at revision mod, or nil if it has none. The result is valid
+// until the next call. Versions must be asked for in the order of the store, because the iterator only moves forward.
+func (o *orderWalk) find(key []byte, mod ident.Revision) ([]byte, error) {
 	o.key = appendOrderKey(o.key[:0], key, mod)
 	const steps = 4 // up to this many steps are cheaper than a seek
 	for i := 0; o.found && store.Compare(o.it.Key(), o.key) < 0; i++ {
@@ -134,8 +134,16 @@ func (o *orderWalk) sub(key []byte, mod ident.Revision) (uint32, error) {
 			o.found = o.it.SeekGE(o.key)
 		}
 	}
-	if !o.found || store.Compare(o.it.Key(), o.key) != 0 {
-		return 0, store.WrapRead("read the order of changes", o.it.Error())
+	if !o.found || !bytes.Equal(o.it.Key(), o.key) {
+		return nil, store.WrapRead("read the order of changes", o.it.Error())
+	}
+	return o.key, nil
+}
+
+// sub returns the sub revision of a version, or 0 if none is stored. The arguments are those of find.
+func (o *orderWalk) sub(key []byte, mod ident.Revision) (uint32, error) {
+	if record, err := o.find(key, mod); record == nil {
+		return 0, err
 	}
 	value, err := o.it.ValueAndErr()
 	if err != nil {
@@ -147,9 +155,25 @@ func (o *orderWalk) sub(key []byte, mod ident.Revision) (uint32, error) {
 	return binary.BigEndian.Uint32(value), nil
 }
 
+// renew replaces the iterator, so that Pebble can remove the tables that it keeps. The walk stays at its record, so it
+// never steps over the same deletions twice. It may miss records that were written after it began.
+func (o *orderWalk) renew(r store.Reader) error {
+	if err := o.it.Error(); err != nil {
+		return store.WrapRead("read the order of changes", err)
+	}
+	it, err := r.NewIter(store.FamilyOptions(store.FamilyOrder))
+	if err != nil {
+		return store.WrapRead("open an iterator over the order of changes", err)
+	}
+	o.found = o.found && it.SeekGE(o.it.Key())
+	o.close()
+	o.it = it
+	return nil
+}
+
 func (o *orderWalk) close() { _ = o.it.Close() }
 
-// orderSearch finds the 'o' records of versions that a compaction deletes or copies. Few versions have one, and deletions
+// orderSearch finds the 'o' records of versions that CompactStep deletes or Rewrite copies. Few versions have one, and deletions
 // for the others would slow down later readers. Unlike orderWalk, it never steps over the deletions of earlier
 // compactions. It sees the versions that were published when it was opened.
 type orderSearch struct {

@@ -46,8 +46,10 @@ var ErrNotPruned = errors.New("the versions that go cannot be written down at on
 // Prune belongs to the caller of CompactStep. rest is called while the store is read. The errors
 // are ErrNotPruned, the error of ctx, and failures of the store.
 func (s *Store) Prune(ctx context.Context, rest func()) (done bool, err error) {
-	changes, versions := s.deletableRevision()-s.compaction.progress.walked.revision, s.Counts().Versions
-	if versions < s.options.RewriteVersions || int64(changes) < versions/pruneVersionsPerChange {
+	// Each revision has at least one change. Transactions and deletions of prefixes have many.
+	revisions := s.deletableRevision() - s.compaction.progress.walked.revision
+	changes, versions := max(int64(revisions), s.unsweptVersions()), s.Counts().Versions
+	if versions < s.options.RewriteVersions || changes < versions/pruneVersionsPerChange {
 		return false, nil
 	}
 	return s.prune(ctx, rest)
@@ -86,7 +88,7 @@ func (s *Store) prune(ctx context.Context, rest func()) (done bool, err error) {
 type pruner struct {
 	removal *store.Removal
 	target  ident.Revision
-	order   *orderSearch // lives as long as the iterator over the versions
+	order   *orderWalk
 	rest    func()
 	removed int64  // number of versions to be deleted
 	key     []byte // prefix of the current key, whose last version up to the target has been read
@@ -102,11 +104,18 @@ func (p *pruner) write(err error) {
 
 // versions deletes all versions of each key up to the target except the last one, and that one too
 // if it is a tombstone.
-func (p *pruner) versions(ctx context.Context, s *Store) error {
+func (p *pruner) versions(ctx context.Context, s *Store) (err error) {
+	// The walk misses no record: those up to the target are written already, and nobody else deletes them.
+	if p.order, err = newOrderWalk(s.db); err != nil {
+		return err
+	}
+	defer p.order.close()
 	next, end := store.FamilyBounds(store.FamilyVersion)
 	for next != nil && p.failed == nil {
-		var err error
 		if next, err = p.scanBatch(ctx, s, next, end); err != nil {
+			return err
+		}
+		if err := p.order.renew(s.db); err != nil {
 			return err
 		}
 	}
@@ -129,10 +138,6 @@ func (p *pruner) scanBatch(ctx context.Context, s *Store, from, end []byte) (nex
 		return nil, err
 	}
 	defer it.Close()
-	if p.order, err = s.newOrderSearch(); err != nil {
-		return nil, err
-	}
-	defer p.order.close()
 	c := storeCursor{it}
 	for ok, n := c.First(), 1; ok && p.failed == nil; ok, n = c.Next(), n+1 {
 		if n%pruneSteps == 0 {
@@ -175,7 +180,7 @@ func (p *pruner) visitVersion(c storeCursor) error {
 	} else if p.older == pruneRangeFrom {
 		p.others = append(p.others[:0], at...)
 	}
-	record, err := p.order.find(at, rev)
+	record, err := p.order.find(UserKey(prefix), rev)
 	if record != nil {
 		p.write(p.removal.Delete(record))
 	}

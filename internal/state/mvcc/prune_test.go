@@ -1,6 +1,7 @@
 package mvcc
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"holdfast/internal/state/command"
+	"holdfast/internal/storage/store"
 )
 
 // fullFS has no space for the tables of a removal while full is true.
@@ -93,5 +95,43 @@ func TestPruneTakesCompactionsThatLagByAnInterval(t *testing.T) {
 	w.compact(w.s.Compacted() + 20)
 	if done, err := w.s.Prune(t.Context(), nil); done || err != nil {
 		t.Errorf("for 20 changes: done is %v, %v", done, err)
+	}
+}
+
+// A revision may have many changes. Prune takes them as it takes single ones, and deletes exactly the 'o' records of
+// the versions that go, also where it changes its iterators.
+func TestPruneTakesTransactions(t *testing.T) {
+	w := newHarness(t, vfs.NewMem(), Options{RewriteVersions: 1})
+	const keys, together = pruneIterVersions, 100
+	load := func() {
+		for first := 0; first < keys; first += together {
+			w.do(func(wr *Writer) {
+				wr.KeepOrder()
+				for i := first; i < first+together; i++ {
+					wr.Put(fmt.Appendf(nil, "k%05d", i), nil, 0)
+				}
+			})
+		}
+	}
+	load()
+	for round := range 2 { // the second round meets the deletions of the first
+		load()
+		w.compact(w.s.Revision())
+		if done, err := w.s.Prune(t.Context(), nil); !done || err != nil || w.s.Counts().Versions != keys {
+			t.Fatalf("round %d: done is %v, %v, with %d versions left", round, done, err, w.s.Counts().Versions)
+		}
+		records := 0
+		lower, upper := store.FamilyBounds(store.FamilyOrder)
+		err := w.db.Visit(lower, upper, func(key, _ []byte) error {
+			records++
+			_, found, err := store.Get(w.db, toggleOrderKey(bytes.Clone(key)), "read a version")
+			if !found {
+				t.Fatalf("round %d: the record %q has no version: %v", round, key, err)
+			}
+			return nil
+		})
+		if want := keys - keys/together; records != want || err != nil { // the first change of a revision has none
+			t.Fatalf("round %d: %d records are left, not %d: %v", round, records, want, err)
+		}
 	}
 }
