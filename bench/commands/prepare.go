@@ -34,6 +34,19 @@ func (t *trial) prepareRow(r row) (err error) {
 	return err
 }
 
+// dropHistory compacts the changes of earlier rows. Most of those do not run at etcd, whose row "compaction" would
+// therefore have a third of the work.
+func (t *trial) dropHistory() error {
+	now, err := t.client.Get(t.ctx, "/none")
+	if err == nil {
+		_, err = t.client.Compact(t.ctx, now.Header.Revision, clientv3.WithCompactPhysical())
+	}
+	if err == nil {
+		_, err = usage.Settle(t.ctx, t.member.Pid(), 10*settleLimit) // the merges are not the work of the next row
+	}
+	return err
+}
+
 // attachKeys gives the lease of the row "lease grant" as many keys as a part has.
 func (t *trial) attachKeys() error {
 	id, err := strconv.ParseInt(t.words["lease"], 16, 64)

@@ -35,6 +35,8 @@ const (
 	usual     = 1.1
 	fromIndex = 2   // etcd answers from its index in memory
 	fromFile  = 1.5 // etcd copies its file
+
+	withTidying = 1.5 // Holdfast steps over deleted records until it has merged them
 )
 
 // often stands for as many times as take the server about half a second of CPU time. What it does when idle then hardly counts.
@@ -125,14 +127,14 @@ var (
 		{"consume", 0, 1, func(d *dataset) error {
 			return errors.Join(d.put("/queue/a/", d.keys/20, costLease), d.remove("/queue/a/"), d.put("/queue/b/", 10, costLease))
 		}},
-		{"keys of a lease", fromIndex, 2000, (*dataset).leaseKeys},
+		{"keys of a lease", withTidying, 2000, (*dataset).leaseKeys},
 		{"keys of a lease again", fromIndex, often, (*dataset).leaseKeys},
 		{"first of a queue", fromIndex, 200, firstOfQueue},
 		{"compact", 0, 1, (*dataset).compact},
 		{"compacted queue", fromIndex, 2000, firstOfQueue},
 		{"compacted queue again", fromIndex, often, firstOfQueue},
 		{"queue in use", fromIndex, 1, churning("/queue/c/", firstOfQueue)},
-		{"lease in use", fromIndex, 1, churning("/queue/d/", (*dataset).leaseKeys)},
+		{"lease in use", withTidying, 1, churning("/queue/d/", (*dataset).leaseKeys)},
 	}
 	// deletedWorkloads read prefixes with many deleted keys. The first read of each has a step of its own.
 	deletedWorkloads = []workload{

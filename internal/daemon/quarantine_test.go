@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -202,7 +203,7 @@ func testRepairDamage(t *testing.T) {
 	bad := c.Others(c.Leader())[0]
 	c.MustRead(c.Client(bad), "key199", value(199))
 	bad.Stop()
-	largest := flipLargest(t, bad.FS, func(size int) int { return size / 3 * 2 }) // the versions of keys
+	largest := flipLargest(t, bad.FS, store.FamilyVersion, func(size int) int { return size / 3 * 2 })
 	dir, err := datadir.Open(bad.FS, "data", datadir.Options{})
 	if err != nil {
 		t.Fatal(err)
@@ -279,7 +280,7 @@ func testRepairWhatACompactionMet(t *testing.T) {
 	bad := c.Others(c.Leader())[0]
 	c.MustRead(c.Client(bad), "key1", "59")
 	bad.Stop()
-	flipLargest(t, bad.FS, func(size int) int { return size / 100 }) // the oldest part of the history
+	flipLargest(t, bad.FS, store.FamilyHistory, func(size int) int { return size / 100 }) // its oldest part
 	// It may fail before the start is complete.
 	if bad.Try() == nil {
 		select {
@@ -300,9 +301,9 @@ func testRepairWhatACompactionMet(t *testing.T) {
 	alarmed(c, bad, 0)
 }
 
-// flipLargest changes a byte of the largest table of a stopped member, and returns the name of the
+// flipLargest changes a byte of the largest table of a family in a stopped member, and returns the name of the
 // table. at returns the position of the byte.
-func flipLargest(t *testing.T, fs vfs.FS, at func(size int) int) string {
+func flipLargest(t *testing.T, fs vfs.FS, family byte, at func(size int) int) string {
 	t.Helper()
 	dir, err := datadir.Open(fs, "data", datadir.Options{})
 	if err != nil {
@@ -310,9 +311,18 @@ func flipLargest(t *testing.T, fs vfs.FS, at func(size int) int) string {
 	}
 	files := map[string][]byte{}
 	collect(t, fs, dir.StoreDir(), files)
+	db, err := store.OpenReadOnly(fs, dir.StoreDir(), store.Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	levels, err := db.SSTables(pebble.WithKeyRangeFilter(store.FamilyBounds(family)))
+	if err := errors.Join(err, db.Close(false)); err != nil {
+		t.Fatal(err)
+	}
 	largest := ""
-	for name, content := range files {
-		if strings.HasSuffix(name, ".sst") && len(content) > len(files[largest]) {
+	for _, table := range slices.Concat(levels...) {
+		name := fs.PathJoin(dir.StoreDir(), fmt.Sprintf("%06d.sst", uint64(table.FileNum)))
+		if len(files[name]) > len(files[largest]) {
 			largest = name
 		}
 	}

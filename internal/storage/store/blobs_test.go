@@ -233,6 +233,25 @@ func TestTidyRemovesMarks(t *testing.T) {
 	}
 }
 
+// Removing the marks among the keys of leases rewrites neither the history nor the versions that were flushed with them.
+func TestTidyLeavesOtherFamiliesAlone(t *testing.T) {
+	fs := vfs.NewMem()
+	mustAll(t, Create(fs, "data/store", testIdentity, nil))
+	db := testOpen(t, fs, Options{ManualCompactions: true, ManualReclaims: true})
+	attached := AppendKey(nil, FamilyLease, "attached")
+	for _, key := range [][]byte{AppendKey(nil, FamilyHistory, "change"), attached, versionKey("key", 1)} {
+		mustAll(t, db.Set(key, largeValue(0), pebble.NoSync))
+	}
+	mustAll(t, db.Flush(), db.Delete(attached, pebble.NoSync))
+	lower, upper := FamilyBounds(FamilyLease)
+	db.untidy.Store(&pebble.KeyRange{Start: lower, End: upper})
+	mustAll(t, db.Tidy(t.Context()))
+	last := db.Metrics().Levels[len(pebble.Options{}.Levels)-1]
+	if left, err := db.EstimateDiskUsage(lower, upper); left > 0 || last.TablesSize >= LargeValueBytes || err != nil {
+		t.Errorf("the leases still take %d bytes, and the merge has written %d: %v", left, last.TablesSize, err)
+	}
+}
+
 // A merge of many tables copies no values, however many blob files overlap. The next small merge does.
 func TestWideMergesCopyNoValues(t *testing.T) {
 	fs := vfs.NewMem()

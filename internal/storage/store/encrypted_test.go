@@ -94,6 +94,11 @@ func TestTornFiles(t *testing.T) {
 func damagedHeaders(t *testing.T) {
 	fs := vfs.NewMem()
 	buildHistory(t, fs, 5)
+	// No read would open a blob file whose values are all replaced. The merge removes those.
+	merged := testOpen(t, fs, Options{})
+	mustAll(t, merged.Compact(t.Context(), firstKey, lastKey, false))
+	merged.awaitCleaner()
+	mustAll(t, merged.Close(false))
 	names, _ := fs.List("data/store")
 	found := 0
 	for _, name := range names {

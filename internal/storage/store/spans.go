@@ -132,16 +132,27 @@ func endAfter(ends [][]byte, key []byte) []byte {
 	return nil
 }
 
+// familyEnds are keys at which every new table ends. They keep apart records that are deleted at different times: the
+// history, the leases, the sub revisions and the versions. A merge takes all tables that overlap its first ones. With
+// tables that reach across the families, removing a few deletions in one of them would rewrite the others too.
+var familyEnds = [][]byte{{FamilyLease, 0}, {FamilyMeta, 0}, {FamilyVersion, 0}}
+
 // tableEnd returns the key before which a new table that begins with start must end, or nil.
-func (a *monitor) tableEnd(start []byte) (end []byte) {
+func (a *monitor) tableEnd(start []byte) []byte {
+	end := endAfter(familyEnds, start)
 	if bounds := a.spans.working.Load(); bounds != nil {
-		end = endAfter(*bounds, start)
+		end = earlierEnd(end, endAfter(*bounds, start))
 	}
-	if a.disk.postpone == nil || !a.disk.scarce() {
-		return end
-	}
-	if next := endAfter(a.spans.ends(a.flushes.Load()), start); end == nil || next != nil && Compare(next, end) < 0 {
-		return next
+	if a.disk.postpone != nil && a.disk.scarce() {
+		end = earlierEnd(end, endAfter(a.spans.ends(a.flushes.Load()), start))
 	}
 	return end
+}
+
+// earlierEnd returns the lower of two ends. nil means no end.
+func earlierEnd(a, b []byte) []byte {
+	if a == nil || b != nil && Compare(b, a) < 0 {
+		return b
+	}
+	return a
 }
