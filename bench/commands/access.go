@@ -36,7 +36,7 @@ func (t *trial) writeAccessFiles() error {
 	if err := os.WriteFile(t.path("few.yaml"), accessFile(count, 1), 0o600); err != nil {
 		return err
 	}
-	return os.WriteFile(t.path("many.yaml"), accessFile(count, count/usersPerRole), 0o600)
+	return os.WriteFile(t.path("many.yaml"), accessFile(count, max(count/usersPerRole, 2)), 0o600)
 }
 
 // accessFile has count tenants, each with a reader, and as many users.
