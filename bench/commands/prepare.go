@@ -98,7 +98,10 @@ func (t *trial) deletePart() error {
 	return err
 }
 
-func (t *trial) stopMember() error { return t.member.Stop(syscall.SIGTERM) }
+func (t *trial) stopMember() error {
+	t.browser = nil // its session ends
+	return t.member.Stop(syscall.SIGTERM)
+}
 
 func (t *trial) restartWithArchive() error {
 	if err := t.stopMember(); err != nil {
