@@ -1,6 +1,7 @@
 package child
 
 import (
+	"encoding/gob"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -27,11 +28,15 @@ type guarded struct {
 	job     Job
 	guard   *exec.Cmd
 	socket  *os.File
+	reports *gob.Decoder
 	command int // its process id
 	ended   chan ending
 	empty   chan struct{}
 	overdue atomic.Bool
-	sending sync.Mutex
+	mu      struct {
+		sync.Mutex
+		orders *gob.Encoder
+	}
 }
 
 // inherited returns the files from number 3 on that this process has inherited, up to the first gap. The guard's socket
@@ -56,8 +61,8 @@ func startGuarded(job Job, path string, args, env []string) (processes, error) {
 	err = job.execute(path, args, func(path string, args []string) error {
 		command := guard.Command{Path: path, Args: args, Env: env, Tied: job.Tied, Service: job.Service}
 		g.send(guard.Order{Start: &command, Deadline: byWallClock(job.Deadline)})
-		r, err := guard.ReadReport(g.socket)
-		if err != nil {
+		var r guard.Report
+		if g.reports.Decode(&r) != nil {
 			return errGuardGone
 		}
 		if g.command = r.Started; r.Errno != 0 {
@@ -87,14 +92,18 @@ func startGuard(job Job) (*guarded, error) {
 		_ = ours.Close()
 		return nil, err
 	}
-	return &guarded{job: job, guard: cmd, socket: ours, ended: make(chan ending, 1), empty: make(chan struct{})}, nil
+	g := &guarded{job: job, guard: cmd, socket: ours, reports: gob.NewDecoder(ours),
+		ended: make(chan ending, 1), empty: make(chan struct{})}
+	g.mu.orders = gob.NewEncoder(ours)
+	return g, nil
 }
 
 // listen reads the guard's reports until the job has no process left.
 func (g *guarded) listen() {
 	defer close(g.empty)
 	for ended := false; ; {
-		switch r, err := guard.ReadReport(g.socket); {
+		var r guard.Report
+		switch err := g.reports.Decode(&r); {
 		case err != nil && !ended:
 			g.ended <- ending{err: errGuardGone}
 			return
@@ -112,9 +121,9 @@ func (g *guarded) listen() {
 }
 
 func (g *guarded) send(order guard.Order) {
-	g.sending.Lock()
-	defer g.sending.Unlock()
-	_ = order.Send(g.socket) // if the guard is gone, the next read says so
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	_ = g.mu.orders.Encode(order) // if the guard is gone, the next read says so
 }
 
 func (g *guarded) signal(sig syscall.Signal, shared bool) {

@@ -2,7 +2,6 @@ package child
 
 import (
 	"os"
-	"os/exec"
 	"slices"
 	"strings"
 	"sync"
@@ -61,7 +60,7 @@ func Start(job Job) (*Process, error) {
 		name, _, _ := strings.Cut(variable, "=")
 		return slices.Contains(job.Unset, name)
 	})
-	env = (&exec.Cmd{Env: append(env, job.Env...)}).Environ() // which keeps the last value of each name
+	env = append(env, job.Env...) // the last value counts
 
 	p, start := &Process{job: job}, startAlone
 	if job.Tied || job.Service || job.Signals != nil {

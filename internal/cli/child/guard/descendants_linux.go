@@ -1,9 +1,9 @@
 package guard
 
 import (
-	"bytes"
 	"os"
-	"strconv"
+
+	"github.com/prometheus/procfs"
 )
 
 // An identity names a process. The id alone is used again.
@@ -17,48 +17,25 @@ type process struct {
 	identity
 	parent, group, session int
 	isChild                bool // the guard is its parent
-	zombie, paused         bool
-}
-
-// readProcess reads /proc/PID/stat, as proc_pid_stat(5) describes it. found is false if the process has ended.
-func readProcess(pid int) (p process, found bool) {
-	const state, parent, group, session, threads, started = 0, 1, 2, 3, 17, 19 // among the fields after the name
-	stat, _ := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat")
-	fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:]) // the name may have any characters
-	if len(fields) <= started {
-		return p, false
-	}
-	number := func(field int) uint64 {
-		n, _ := strconv.ParseUint(string(fields[field]), 10, 64) // a process that is being removed has -1 as its group
-		return n
-	}
-	letter := fields[state][0]
-	return process{
-		identity: identity{pid, number(started)},
-		parent:   int(number(parent)), group: int(number(group)), session: int(number(session)),
-		zombie: letter == 'Z' && number(threads) <= 1, // the state is that of the first thread
-		paused: letter == 'T' || letter == 't',
-	}, true
 }
 
 // descendants returns the processes of the job that still run, parents before their children.
 func descendants() (found []process) {
 	self := os.Getpid()
-	entries, _ := os.ReadDir("/proc")
-	children := map[int][]process{}
-	for _, entry := range entries {
-		pid, err := strconv.Atoi(entry.Name())
+	all, _ := procfs.AllProcs()
+	children, zombies := map[int][]process{}, map[int]bool{}
+	for _, p := range all {
+		stat, err := p.Stat()
 		if err != nil {
-			continue
+			continue // it has ended
 		}
-		if p, found := readProcess(pid); found {
-			p.isChild = p.parent == self
-			children[p.parent] = append(children[p.parent], p)
-		}
+		zombies[p.PID] = stat.State == "Z" && stat.NumThreads <= 1 // the state is that of the first thread
+		children[stat.PPID] = append(children[stat.PPID],
+			process{identity{p.PID, stat.Starttime}, stat.PPID, stat.PGRP, stat.Session, stat.PPID == self})
 	}
 	for queue := children[self]; len(queue) > 0; queue = queue[1:] {
 		p := queue[0]
-		if queue = append(queue, children[p.pid]...); !p.zombie {
+		if queue = append(queue, children[p.pid]...); !zombies[p.pid] {
 			found = append(found, p)
 		}
 	}
@@ -85,6 +62,10 @@ func (g *guard) members() (members []process, daemons int) {
 
 // isPaused reports whether a signal or a debugger has stopped a process.
 func isPaused(pid int) bool {
-	p, _ := readProcess(pid) // one that has ended is not paused
-	return p.paused
+	p, err := procfs.NewProc(pid)
+	if err != nil {
+		return false
+	}
+	stat, _ := p.Stat() // a process that has ended has no state
+	return stat.State == "T" || stat.State == "t"
 }

@@ -7,10 +7,8 @@
 // group.
 //
 // Use: start /proc/self/exe under the name Name, with the number of a socket as its argument. Send Orders, and read
-// Reports. Any program that imports this package becomes the guard then, while this package is initialized.
-//
-// Go initializes a package as soon as its imports are, in the order of the names. So the guard imports only what is
-// ready early. With os/exec, x/sys/unix or procfs, each job would first initialize up to half of Holdfast's packages.
+// Reports, with gob. Any program that imports this package becomes the guard then, before main and before most other
+// packages are initialized.
 package guard
 
 import (
@@ -24,9 +22,9 @@ const Name = "job-guard"
 // A Command is what the guard starts. It gets the guard's standard files.
 type Command struct {
 	Path      string
-	Args, Env []string // Env has each name once
-	Tied      bool     // the job is killed if the socket closes before Leave
-	Service   bool     // what the command leaves behind still belongs to the job
+	Args, Env []string
+	Tied      bool // the job is killed if the socket closes before Leave
+	Service   bool // what the command leaves behind still belongs to the job
 }
 
 // An Order has one of Start, Signal, Stop, Disown and Leave. Without any, it only replaces the Deadline.

@@ -1,12 +1,17 @@
 package guard
 
 import (
+	"encoding/gob"
 	"errors"
+	"fmt"
 	"os"
+	"os/exec"
 	"os/signal"
 	"strconv"
 	"syscall"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 const (
@@ -14,8 +19,6 @@ const (
 	poll = 100 * time.Millisecond
 	// recent is for how long a signal that the guard has got can be the one that an order means.
 	recent = 2 * time.Second
-	// setChildSubreaper is PR_SET_CHILD_SUBREAPER, which package syscall lacks on some processors.
-	setChildSubreaper = 36
 )
 
 // init runs on the first thread, which never ends. The command's Pdeathsig needs that.
@@ -32,7 +35,7 @@ func init() {
 
 // A guard is the state of the process. Only run's goroutine uses it.
 type guard struct {
-	socket     *os.File
+	reports    *gob.Encoder
 	group      int // the process group in which the command has begun
 	tied       bool
 	service    bool
@@ -50,17 +53,17 @@ type guard struct {
 
 func run(socket *os.File) {
 	_ = os.WriteFile("/proc/self/comm", []byte(Name), 0) // otherwise it is "exe"
-	_, _, _ = syscall.RawSyscall(syscall.SYS_PRCTL, setChildSubreaper, 1, 0)
+	_ = unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
 	signals, children := make(chan os.Signal, 8), make(chan os.Signal, 1)
-	signal.Notify(children, syscall.SIGCHLD)
-	for _, sig := range []os.Signal{syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP, syscall.SIGQUIT, syscall.SIGUSR1, syscall.SIGUSR2} {
+	signal.Notify(children, unix.SIGCHLD)
+	for _, sig := range []os.Signal{unix.SIGTERM, unix.SIGINT, unix.SIGHUP, unix.SIGQUIT, unix.SIGUSR1, unix.SIGUSR2} {
 		if !signal.Ignored(sig) { // under nohup, the command must inherit that the signal is ignored
 			signal.Notify(signals, sig)
 		}
 	}
-	session, _, _ := syscall.RawSyscall(syscall.SYS_GETSID, 0, 0, 0) // it cannot fail for this process
-	g := &guard{socket: socket, group: syscall.Getpgrp(), empty: true,
-		sessions:   map[int]bool{int(session): true},
+	session, _ := unix.Getsid(0) // it cannot fail for this process
+	g := &guard{reports: gob.NewEncoder(socket), group: unix.Getpgrp(), empty: true,
+		sessions:   map[int]bool{session: true},
 		terminated: map[identity]bool{}, heard: map[os.Signal]time.Time{}}
 	for orders := readOrders(socket); orders != nil || g.tied && !g.empty; {
 		var again <-chan time.Time
@@ -78,7 +81,7 @@ func run(socket *os.File) {
 			switch {
 			case !open: // Holdfast has died
 				if orders = nil; g.tied {
-					g.stop(syscall.SIGKILL)
+					g.stop(unix.SIGKILL)
 				}
 			case order.Leave:
 				return
@@ -105,9 +108,9 @@ func readOrders(socket *os.File) <-chan Order {
 	orders := make(chan Order)
 	go func() {
 		defer close(orders)
-		for {
-			order, err := readOrder(socket)
-			if err != nil {
+		for decoder := gob.NewDecoder(socket); ; {
+			var order Order
+			if decoder.Decode(&order) != nil {
 				return
 			}
 			orders <- order
@@ -116,25 +119,24 @@ func readOrders(socket *os.File) <-chan Order {
 	return orders
 }
 
-func (g *guard) report(r Report) { _ = r.send(g.socket) } // if Holdfast has died, the orders end too
+func (g *guard) report(r Report) { _ = g.reports.Encode(r) } // if Holdfast has died, the orders end too
 
 func (g *guard) start(c *Command) {
-	attributes := &syscall.ProcAttr{Env: c.Env, Files: []uintptr{0, 1, 2}}
+	cmd := &exec.Cmd{Path: c.Path, Args: c.Args, Env: c.Env, Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr}
 	if c.Tied {
-		attributes.Sys = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL} // for the case that the guard is killed
+		cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: unix.SIGKILL} // for the case that the guard is killed
 	}
-	pid, err := syscall.ForkExec(c.Path, c.Args, attributes)
-	if err != nil {
+	if err := cmd.Start(); err != nil {
 		errno, ok := errors.AsType[syscall.Errno](err)
 		if !ok {
-			errno = syscall.EINVAL
+			errno = unix.EINVAL
 		}
 		g.report(Report{Errno: errno})
 		return
 	}
 	// The guard leaves the group, so that it survives a SIGKILL for that, and can kill those that have left it too.
-	_, _ = syscall.Setsid()
-	g.command, g.tied, g.service, g.empty = pid, c.Tied, c.Service, false
+	_, _ = unix.Setsid()
+	g.command, g.tied, g.service, g.empty = cmd.Process.Pid, c.Tied, c.Service, false
 	g.sessions[g.command] = true // for the case that the command begins a session
 	g.report(Report{Started: g.command})
 }
@@ -156,7 +158,7 @@ func (g *guard) enforceDeadline() {
 		g.overdue = time.After(poll)
 	default:
 		g.report(Report{Overdue: true})
-		g.stop(syscall.SIGKILL)
+		g.stop(unix.SIGKILL)
 	}
 }
 
@@ -165,7 +167,7 @@ func (g *guard) reap() {
 	end := Report{}
 	for !g.empty {
 		var status syscall.WaitStatus
-		pid, err := syscall.Wait4(-1, &status, syscall.WNOHANG|syscall.WALL, nil)
+		pid, err := syscall.Wait4(-1, &status, unix.WNOHANG|unix.WALL, nil)
 		if pid > 0 {
 			if pid == g.command {
 				g.command, g.exited, end = 0, status.Exited(), Report{Ended: true, Status: status}
@@ -173,7 +175,7 @@ func (g *guard) reap() {
 			continue
 		}
 		// A process without children has no descendants either, because it inherits their orphans.
-		childless := errors.Is(err, syscall.ECHILD)
+		childless := errors.Is(err, unix.ECHILD)
 		if end.Leftovers = !childless; end.Ended {
 			g.report(end)
 		}
@@ -202,14 +204,14 @@ func (g *guard) signal(sig syscall.Signal, shared bool) {
 		default:
 			continue
 		}
-		if sig == syscall.SIGTERM {
+		if sig == unix.SIGTERM {
 			g.terminated[p.identity] = true
 		}
 	}
 }
 
 func (g *guard) stop(sig syscall.Signal) {
-	if g.stopping != syscall.SIGKILL && !g.empty {
+	if g.stopping != unix.SIGKILL && !g.empty {
 		first := g.stopping == 0
 		g.stopping = sig
 		g.sweep(first)
@@ -218,7 +220,7 @@ func (g *guard) stop(sig syscall.Signal) {
 
 // isSweeping reports whether processes may appear that need a signal.
 func (g *guard) isSweeping() bool {
-	return !g.empty && (g.stopping == syscall.SIGKILL || g.stopping != 0 && g.command == 0)
+	return !g.empty && (g.stopping == unix.SIGKILL || g.stopping != 0 && g.command == 0)
 }
 
 // sweep signals the processes of a job that is being stopped. After the first time, only orphans get SIGTERM: the
@@ -227,11 +229,11 @@ func (g *guard) sweep(first bool) {
 	members, daemons := g.members()
 	running, foreign := 0, 0
 	for _, p := range members {
-		if g.stopping == syscall.SIGKILL || (first || p.isChild) && !g.terminated[p.identity] {
+		if g.stopping == unix.SIGKILL || (first || p.isChild) && !g.terminated[p.identity] {
 			g.kill(p, g.stopping)
 			g.terminated[p.identity] = true
 		}
-		if errors.Is(syscall.Kill(p.pid, 0), syscall.EPERM) {
+		if errors.Is(unix.Kill(p.pid, 0), unix.EPERM) {
 			foreign++
 		} else {
 			running++
@@ -247,8 +249,7 @@ func (g *guard) sweep(first bool) {
 }
 
 func (g *guard) kill(p process, sig syscall.Signal) {
-	if err := syscall.Kill(p.pid, sig); errors.Is(err, syscall.EPERM) && !g.terminated[p.identity] {
-		g.report(Report{Warning: "the process " + strconv.Itoa(p.pid) + " could not be sent the signal " +
-			strconv.Quote(sig.String()) + ": " + err.Error() + "."})
+	if err := unix.Kill(p.pid, sig); errors.Is(err, unix.EPERM) && !g.terminated[p.identity] {
+		g.report(Report{Warning: fmt.Sprintf("the process %d could not be sent the signal %q: %v.", p.pid, sig, err)})
 	}
 }
