@@ -36,7 +36,12 @@ var tables = map[string]table{
 		},
 	},
 	"load": {rowHeadings, []line{
+		row("kube-1500", "cpu/write", "CPU per write, in µs"),
+		row("kube-1500", "write p50", "median write, in ms"),
+		row("kube-1500", "watch at a follower p90", "p90 of a watch's delay at a follower, in ms"),
 		row("kube-5k", "cpu/write", "CPU per write, in µs"),
+		row("kube-5k", "write p50", "median write, in ms"),
+		row("kube-5k", "watch at a follower p90", "p90 of a watch's delay at a follower, in ms"),
 		row("kube-5k", "write p99", "p99 of writes, in ms"),
 		row("kube-5k", "peak memory", "the leader's peak memory, in MiB"),
 		row("kube-5k-1.38", "cpu/write", "CPU per write, in µs"),
@@ -78,11 +83,9 @@ var tables = map[string]table{
 	"costs": {[]string{"row", "work", "ms of CPU"}, []line{
 		row("cost-1kB", "cpu, hash", "`HashKV`"),
 		row("cost-1kB", "cpu, snapshot", "`snapshot save`"),
-		row("cost-1kB", "cpu, keys only", "listing all keys"),
 		row("cost-1kB", "cpu, delete prefix", "deleting all keys"),
 		row("cost-1kB", "cpu, compact", "compaction"),
-		row("cost-1kB", "cpu, replay a quarter", "replaying a quarter of the history"),
-		row("cost-1kB", "cpu, load", "loading the data"),
+		row("cost-1kB", "cpu, defragment", "`defrag` after it"),
 	}},
 }
 
