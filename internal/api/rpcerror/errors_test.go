@@ -109,6 +109,7 @@ func TestEverySentinelIsInTheTable(t *testing.T) {
 		"machine.ErrAlarmRecord":        "the member does not start",
 		"machine.ErrBackups":            "the member does not start",
 		"mvcc.ErrHistoryGone":           "a backup becomes a whole one, and says so",
+		"mvcc.ErrImpossibleChange":      "an import fails, and says that its file is no snapshot",
 		"mvcc.ErrNotPruned":             "versions are deleted one by one, and the log says so",
 		"node.ErrTimeoutLeaderTransfer": "MoveLeader has the words for it, which are not among the API's",
 		"node.ErrStarting":              "only other members get it",

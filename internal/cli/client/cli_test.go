@@ -239,7 +239,8 @@ func TestShowSettingsHidesSecrets(t *testing.T) {
 func TestSizeText(t *testing.T) {
 	for bytes, want := range map[int64]string{
 		-1: "0 B", 0: "0 B", 9: "9 B", 10: "10 B", 999: "999 B", 1000: "1.0 kB", 1049: "1.0 kB", 1050: "1.1 kB", 9940: "9.9 kB",
-		9960: "10 kB", 20480: "20 kB", 999449: "999 kB", 12500: "12 kB", 2147483648: "2.1 GB", 1 << 62: "4.6 EB",
+		9960: "10 kB", 20480: "20 kB", 999449: "999 kB", 12500: "13 kB", 13460: "13 kB", 2147483648: "2.1 GB",
+		1 << 62: "4.6 EB",
 	} {
 		if got := shell.Size(bytes); got != want {
 			t.Errorf("%d bytes are written %q, want %q", bytes, got, want)
