@@ -23,6 +23,7 @@ import (
 	"holdfast/internal/storage/datadir"
 	"holdfast/internal/storage/store"
 	"holdfast/internal/testkit/membertest"
+	"holdfast/internal/testkit/wait"
 )
 
 // savedSnapshot returns the snapshot of a store at revision 2.
@@ -126,6 +127,21 @@ func TestGoldenLeastRevision(t *testing.T) {
 		if revision := c.Leader().Node().KV().Revision(); revision < least {
 			t.Errorf("the cluster serves at revision %d", revision)
 		}
+	})
+}
+
+// An operator starts restored members one after another. The cluster still gets the newest version by itself.
+func TestRestoredClusterGetsItsVersionWithTheLastMember(t *testing.T) {
+	membertest.Virtual(t, func(t *testing.T) {
+		c := restoreEach(t, savedSnapshot(t))
+		c.Start(c.Members[:2]...)
+		c.Put(c.Client(c.Members[:2]...), "k", "")
+		version := func() uint32 { return c.Members[0].Node().Applied().MachineVersion }
+		if time.Sleep(time.Minute); version() != machine.PeersVersion {
+			t.Errorf("version %d, although the last member may run the last release", version())
+		}
+		c.Start(c.Members[2])
+		wait.For(t, "the newest version", func() bool { return version() == machine.Latest() })
 	})
 }
 

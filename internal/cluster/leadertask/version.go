@@ -25,6 +25,8 @@ import (
 type Versions struct {
 	c      VersionsConfig
 	target atomic.Uint32 // VersionsConfig.NewCluster until the cluster has its first version, then 0
+	// interim is the version that RaiseForRecovery has asked for, or 0. It is not yet the cluster's first version.
+	interim atomic.Uint32
 }
 
 // VersionsConfig is what NewVersions needs.
@@ -71,7 +73,7 @@ func (v *Versions) Begin(ctx context.Context) {
 // It does nothing while Supported is 0, which means that some member's version is unknown.
 func (v *Versions) begin(ctx context.Context, target uint32) error {
 	n := v.c.Node
-	if v.current() == machine.Oldest() {
+	if v.isBeforeFirst(v.current()) {
 		if v.Status().Supported() == 0 {
 			return nil
 		}
@@ -83,7 +85,7 @@ func (v *Versions) begin(ctx context.Context, target uint32) error {
 		if status.Supported() == 0 {
 			return nil
 		}
-		if to := min(target, status.Supported()); status.Current == machine.Oldest() && to > status.Current && !v.existing(status) {
+		if to := min(target, status.Supported()); v.isBeforeFirst(status.Current) && to > status.Current && !v.existing(status) {
 			payload := command.AppendVersionRaise(nil, &command.VersionRaise{Version: to})
 			if _, err := n.Propose(ctx, command.Command{Kind: command.KindVersionRaise, AuthRevision: command.ByMember, Payload: payload}); err != nil {
 				return err
@@ -100,14 +102,22 @@ func (v *Versions) begin(ctx context.Context, target uint32) error {
 	return nil
 }
 
+// isBeforeFirst reports whether a new cluster has this version only until all its members are connected.
+func (v *Versions) isBeforeFirst(version uint32) bool {
+	return version == machine.Oldest() || version == v.interim.Load()
+}
+
 // RaiseForRecovery gives the cluster a version that has command.Recovery. It does not wait for absent members, because
-// every release that members accept as a peer supports machine.PeersVersion.
+// every release that members accept as a peer supports machine.PeersVersion. When they have come, Run takes a new
+// cluster on to its first version.
 func (v *Versions) RaiseForRecovery(ctx context.Context) error {
 	if v.Begin(ctx); v.current() >= machine.RolesVersion {
 		return nil
 	}
-	// A new cluster raises its version only once, so it takes as much as is safe.
+	// If this member stops before the absent ones come, only an operator raises the version again. So it takes as much
+	// as is safe.
 	raise := command.VersionRaise{Version: max(machine.RolesVersion, min(v.target.Load(), machine.PeersVersion))}
+	v.interim.Store(raise.Version) // before Run can see that version
 	_, err := v.c.Node.Propose(ctx, command.Command{Kind: command.KindVersionRaise, AuthRevision: command.ByMember,
 		Payload: command.AppendVersionRaise(nil, &raise)})
 	return err
