@@ -16,12 +16,18 @@ import (
 	"holdfast/internal/cluster/transport"
 )
 
+// awaitSlot waits until the next of four moments between two ticks, which come at multiples of 100 ms. An answer to a
+// heartbeat that meets a write would make the leader probe the follower's log with further messages.
+func awaitSlot() {
+	const slot = 25 * time.Millisecond
+	time.Sleep(time.Until(time.Now().Truncate(slot).Add(slot + slot/2)))
+}
+
 // A write that shares its entry with no other costs three members at most seven messages and three syncs, as
 // docs/performance.md says. Messages that are sent by time, and not for a write, do not count.
 func TestCostOfOneWrite(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var messages, syncs atomic.Int64
-		var writing atomic.Bool
 		countSyncs := errorfs.InjectorFunc(func(op errorfs.Op) error {
 			if op.Kind == errorfs.OpFileSync || op.Kind == errorfs.OpFileSyncData || op.Kind == errorfs.OpFileSyncTo {
 				syncs.Add(1)
@@ -37,22 +43,19 @@ func TestCostOfOneWrite(t *testing.T) {
 			if !isHeartbeat && m.Kind != transport.KindHealth && m.Kind != transport.KindDigest {
 				messages.Add(1)
 			}
-			// An answer to a heartbeat that meets a write makes the leader probe the follower's log with further messages.
-			return m.Raft.GetType() == raftpb.MsgHeartbeatResp && writing.Load()
+			return false
 		}
 		net.Mu.Unlock()
 		for _, m := range all {
 			nodetest.Write(t, m, "first", "x")
-			time.Sleep(time.Second + 137*time.Microsecond) // no write begins at the instant of a tick
+			time.Sleep(time.Second)
+			awaitSlot()
 			messages.Store(0)
 			syncs.Store(0)
 			const writes = 50
 			for i := range writes {
-				writing.Store(true)
 				nodetest.Write(t, m, fmt.Sprint("key", i), strings.Repeat("v", 100))
-				time.Sleep(time.Millisecond) // the slower follower finishes too
-				writing.Store(false)
-				time.Sleep(22 * time.Millisecond)
+				awaitSlot()
 			}
 			sent, synced := messages.Load(), syncs.Load()
 			t.Logf("%d writes, at the leader: %v; %d messages, %d syncs", writes, m == leader, sent, synced)
