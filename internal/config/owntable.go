@@ -85,11 +85,11 @@ func (c *Config) holdfastSettings() []Setting {
 			help("How many write requests may wait at this member until they are committed. Further ones are refused at once."),
 		size(&c.MaxPendingBytes, "max-pending-bytes", "256MiB").between(kib, 1<<46).
 			help("The total size of the write requests that may wait until they are committed. The same limit holds for the memory of all requests that are arriving or being served, by their size when they are decoded; there it is at least enough for eight of the largest requests. Further ones are refused at once."),
-		duration(&c.GroupCommitInterval, "group-commit-interval", "5ms").lasting(0, 20*time.Millisecond).
+		duration(&c.GroupCommitInterval, "group-commit-interval", "2ms").lasting(0, 20*time.Millisecond).
 			help("How long writes are batched for one sync of the log, "+
-				"if at least 3 arrive in that time on average: 600 a second with the default. "+
+				"if at least 1.25 arrive in that time on average: 625 a second with the default. "+
 				"It saves CPU time, and delays a write by half the interval on average. "+
-				"If more than 20 arrive, the leader shortens it, down to two fifths. "+
+				"While only Kubernetes writes, with its keys below /registry/, the leader waits 2.5 times as long. "+
 				"It batches only while the total rate of writes stays within 5 %. "+
 				"0 starts each sync as early as possible."),
 		duration(&c.ViewMaxAge, "view-max-age", "5m0s").lasting(time.Second, 24*time.Hour).

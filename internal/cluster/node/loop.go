@@ -352,7 +352,7 @@ func (l *loopState) pack() error {
 			continue
 		}
 		err := l.replica.Propose(l.encode(l.batch, l.forwardedBatch))
-		l.pacer.packed(l.now(), len(l.batch)+len(l.forwardedBatch))
+		l.pacer.packed(l.now(), l.batch, l.forwardedBatch)
 		if errors.Is(err, raft.ErrProposalDropped) {
 			if err := l.dispatch(); err != nil {
 				return err

@@ -1,6 +1,11 @@
 package node
 
-import "time"
+import (
+	"time"
+
+	"holdfast/internal/cluster/proposal"
+	"holdfast/internal/state/command"
+)
 
 // pacer decides when the loop proposes: when a leader packs the waiting commands into an entry, when a follower
 // forwards them, and when a new commit index is written. It has no clock and no lock. The loop records in it what has
@@ -45,10 +50,16 @@ func (p *pacer) mayPack(now time.Duration, bytes int) (ok bool, wakeAt time.Dura
 	return true, 0
 }
 
-// packed records an entry with commands.
-func (p *pacer) packed(now time.Duration, commands int) {
+// packed records an entry with commands of this member and of others.
+func (p *pacer) packed(now time.Duration, own []*proposal.Proposal, forwarded []command.Command) {
 	p.lastEntry = now
-	p.spacing.packed(now, commands)
+	p.spacing.packed(now, len(own)+len(forwarded))
+	for _, o := range own {
+		p.spacing.noteWriter(&o.Command)
+	}
+	for i := range forwarded {
+		p.spacing.noteWriter(&forwarded[i])
+	}
 }
 
 // mayLogTime reports whether a leader makes an entry that carries only the time, if it is asked to.

@@ -1,6 +1,11 @@
 package node
 
-import "time"
+import (
+	"bytes"
+	"time"
+
+	"holdfast/internal/state/command"
+)
 
 // spacing decides when a leader keeps a minimum gap between its entries.
 //
@@ -14,9 +19,13 @@ import "time"
 // rate without a gap, and keep the gap for as long as the commands keep to that rate. If they fall
 // behind, the gap may have slowed them. If they run ahead, new clients have come, which it may slow.
 //
+// The total rate hides what one client among many loses, such as the users of a lock. So the gap is
+// short, unless Kubernetes is the only writer: its requests spend far longer in the apiserver.
+//
 // Only the loop uses it.
 type spacing struct {
-	interval time.Duration // the longest gap; 0 turns spacing off
+	interval   time.Duration // the short gap; 0 turns spacing off
+	shortUntil time.Duration // before this time, Kubernetes does not count as the only writer
 
 	measured rateMeter     // runs while there is no gap
 	pause    time.Duration // after the last gap; 0 unless the commands fell behind
@@ -29,11 +38,12 @@ type spacing struct {
 }
 
 const (
-	// A gap is worth its delay if fewestGathered commands arrive in the interval. More than mostGathered save little,
-	// so a heavy load has a shorter gap, down to shortestGap of the interval.
-	fewestGathered = 3
-	mostGathered   = 20
-	shortestGap    = 0.4
+	// A gap is worth its delay if fewestGathered commands arrive in the interval.
+	fewestGathered = 1.25
+	// The gap is kubernetesFactor times the interval when nobody else has written for kubernetesAlone. A client that
+	// writes less often than that loses at most 3 % of its time to the difference.
+	kubernetesFactor = 2.5
+	kubernetesAlone  = 100 * time.Millisecond
 
 	// The commands may differ from the rate by this share for ever.
 	rateTolerance = 0.05
@@ -53,11 +63,30 @@ const (
 
 // gap returns the minimum time between the last entry and the next one.
 func (s *spacing) gap() time.Duration {
-	if s.rate == 0 {
+	switch {
+	case s.rate == 0:
 		return 0
+	case s.last < s.shortUntil:
+		return s.interval
 	}
-	share := mostGathered / (s.rate * s.interval.Seconds())
-	return time.Duration(max(shortestGap, min(share, 1)) * float64(s.interval))
+	return time.Duration(kubernetesFactor * float64(s.interval))
+}
+
+// noteWriter keeps the gap short unless c is a write of Kubernetes. c is in the last entry.
+func (s *spacing) noteWriter(c *command.Command) {
+	if until := s.last + kubernetesAlone; s.rate > 0 && s.shortUntil < until && !fromKubernetes(c) {
+		s.shortUntil = until
+	}
+}
+
+// fromKubernetes reports whether c is how an apiserver with the default --etcd-prefix creates, updates or deletes an
+// object: a transaction that compares that one key.
+func fromKubernetes(c *command.Command) bool {
+	if c.Kind != command.KindTxn {
+		return false
+	}
+	t, _, err := command.DecodeTxnWithin(c.Payload, 1)
+	return err == nil && len(t.Compares) == 1 && bytes.HasPrefix(t.Compares[0].Interval.Start, []byte("/registry/"))
 }
 
 // packed counts a new entry, and begins or ends the gap.

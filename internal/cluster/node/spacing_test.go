@@ -4,16 +4,18 @@ import (
 	"math/rand/v2"
 	"testing"
 	"time"
+
+	"holdfast/internal/state/command"
 )
 
-const modelInterval = 5 * time.Millisecond
+const modelInterval = 2 * time.Millisecond
 
 // spacedLog is a model of a leader's log and its clients.
 type spacedLog struct {
 	spacing
 	sync time.Duration // after each entry, the log is busy for so long
 
-	perSecond float64       // writes that arrive at random moments, like those of a Kubernetes cluster
+	perSecond float64       // writes of Kubernetes, which arrive at random moments
 	think     time.Duration // the other clients write again so long after their answers
 
 	random    *rand.Rand
@@ -56,7 +58,7 @@ func (l *spacedLog) run(length time.Duration) (r modelRun) {
 			r.spaced += next - l.now
 		}
 		l.now, l.lastEntry = next, next
-		commands := 0
+		commands, inTurn := 0, r.inTurn
 		for ; l.perSecond > 0 && l.arrival <= l.now; commands++ {
 			l.arrival += time.Duration(l.random.ExpFloat64() / l.perSecond * float64(time.Second))
 		}
@@ -68,6 +70,9 @@ func (l *spacedLog) run(length time.Duration) (r modelRun) {
 			}
 		}
 		l.packed(l.now, commands)
+		if r.inTurn > inTurn {
+			l.noteWriter(&command.Command{Kind: command.KindPut})
+		}
 	}
 	return r
 }
@@ -93,14 +98,14 @@ func TestSpacingOfRandomArrivals(t *testing.T) {
 	}
 }
 
-func TestGapIsShorterUnderHeavyLoad(t *testing.T) {
-	for perSecond, want := range map[float64]time.Duration{1000: 5, 5000: 4, 10_000: 2, 50_000: 2} {
-		l := newSpacedLog(modelInterval, 500*time.Microsecond)
-		l.setLoad(perSecond, 0, 0)
-		l.run(2 * time.Second)
-		if gap := l.gap(); gap.Round(time.Millisecond) != want*time.Millisecond {
-			t.Errorf("the gap at %v writes a second is %v, want %d ms", perSecond, gap, want)
-		}
+// The total rate of a heavy load hides one client that waits for its answers. It still waits no longer than the interval.
+func TestHiddenClientHasTheShortGap(t *testing.T) {
+	const sync, think, length = time.Millisecond, 500 * time.Microsecond, time.Minute
+	l := newSpacedLog(modelInterval, sync)
+	l.setLoad(20_000, 1, think)
+	r := l.run(length)
+	if r.spaced < length*9/10 || r.inTurn < int(length/modelInterval)-1 {
+		t.Errorf("a gap for %v, and %d writes in turn", r.spaced, r.inTurn)
 	}
 }
 
@@ -138,7 +143,7 @@ func TestSpacingGivesWayToANewClient(t *testing.T) {
 			l.run(1500 * time.Millisecond)
 			return l.run(10 * time.Second).inTurn
 		}
-		if with, without := written(modelInterval), written(0); 100*with < 97*without {
+		if with, without := written(modelInterval), written(0); 100*with < 96*without {
 			t.Errorf("after %v of steady load: %d of %d writes", before, with, without)
 		}
 	}
