@@ -731,10 +731,13 @@ func (x *PurgeResponse) GetMembers() []*Member {
 
 // BackupRequest names the backup that the new one is to continue. Without a mark everything is sent.
 type BackupRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Mark          uint64                 `protobuf:"varint,1,opt,name=mark,proto3" json:"mark,omitempty"`
-	Revision      int64                  `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
-	Earlier       []uint64               `protobuf:"varint,4,rep,packed,name=earlier,proto3" json:"earlier,omitempty"` // marks of backups that the client has
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Mark     uint64                 `protobuf:"varint,1,opt,name=mark,proto3" json:"mark,omitempty"`
+	Revision int64                  `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
+	// The command of 0.9.0 sets confirms, and a member refuses fields that it does not know. With or without it, a backup
+	// counts only after ConfirmBackup.
+	Confirms      bool     `protobuf:"varint,3,opt,name=confirms,proto3" json:"confirms,omitempty"`
+	Earlier       []uint64 `protobuf:"varint,4,rep,packed,name=earlier,proto3" json:"earlier,omitempty"` // marks of backups that the client has
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -781,6 +784,13 @@ func (x *BackupRequest) GetRevision() int64 {
 		return x.Revision
 	}
 	return 0
+}
+
+func (x *BackupRequest) GetConfirms() bool {
+	if x != nil {
+		return x.Confirms
+	}
+	return false
 }
 
 func (x *BackupRequest) GetEarlier() []uint64 {
@@ -1617,11 +1627,12 @@ const file_internal_holdfastpb_cluster_proto_rawDesc = "" +
 	"\vbytes_after\x18\x04 \x01(\x03R\n" +
 	"bytesAfter\x12\x18\n" +
 	"\aholders\x18\x05 \x03(\tR\aholders\x12-\n" +
-	"\amembers\x18\x06 \x03(\v2\x13.holdfast.v1.MemberR\amembers\"_\n" +
+	"\amembers\x18\x06 \x03(\v2\x13.holdfast.v1.MemberR\amembers\"u\n" +
 	"\rBackupRequest\x12\x12\n" +
 	"\x04mark\x18\x01 \x01(\x04R\x04mark\x12\x1a\n" +
-	"\brevision\x18\x02 \x01(\x03R\brevision\x12\x18\n" +
-	"\aearlier\x18\x04 \x03(\x04R\aearlierJ\x04\b\x03\x10\x04\"\xd4\x01\n" +
+	"\brevision\x18\x02 \x01(\x03R\brevision\x12\x1a\n" +
+	"\bconfirms\x18\x03 \x01(\bR\bconfirms\x12\x18\n" +
+	"\aearlier\x18\x04 \x03(\x04R\aearlier\"\xd4\x01\n" +
 	"\x0eBackupResponse\x12\x14\n" +
 	"\x05chunk\x18\x01 \x01(\fR\x05chunk\x12\x12\n" +
 	"\x04mark\x18\x02 \x01(\x04R\x04mark\x12\x14\n" +

@@ -393,9 +393,9 @@ func TestBackupsOfTwoClustersIntegration(t *testing.T) {
 	}
 }
 
-// beginBackup receives a backup, and stores nothing.
+// beginBackup receives a backup, and stores nothing. It asks as the command of 0.9.0 does.
 func beginBackup(t *testing.T, cluster holdfastpb.ClusterClient) {
-	stream, err := cluster.Backup(within(t), &holdfastpb.BackupRequest{})
+	stream, err := cluster.Backup(within(t), &holdfastpb.BackupRequest{Confirms: true})
 	for err == nil {
 		_, err = stream.Recv()
 	}
