@@ -89,8 +89,8 @@ func (c *Config) holdfastSettings() []Setting {
 			help("How long writes are batched for one sync of the log, "+
 				"if at least 1.25 arrive in that time on average: 625 a second with the default. "+
 				"It saves CPU time, and delays a write by half the interval on average. "+
-				"While only Kubernetes writes, with its keys below /registry/, the leader waits 2.5 times as long. "+
-				"It batches only while the total rate of writes stays within 5 %. "+
+				"While all writes are the transactions of Kubernetes below /registry/, the time is 2.5 times as long. "+
+				"The leader batches only while the total rate of writes stays within 5 %. "+
 				"0 starts each sync as early as possible."),
 		duration(&c.ViewMaxAge, "view-max-age", "5m0s").lasting(time.Second, 24*time.Hour).
 			help("How long a client may take to read a RangeStream or a large response. Until then the space of keys that are deleted meanwhile is not freed."),
