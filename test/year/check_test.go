@@ -227,8 +227,9 @@ func (w *walk) drill(s source) {
 		script := "runuser -u " + s.owner + " -- holdfast " + command + " --data-dir=/run/drill/data"
 		return w.tryScript(on, script, script, hooks{})
 	})
+	// Without exec, $! would be the shell that runs the prelude's function, and the member would outlive the drill.
 	w.runScript(on, "start a member there", fmt.Sprintf(`set -e
-		holdfast serve --data-dir=/run/drill/data --secret-file=%s %s >/run/drill/log 2>&1 3>&- \
+		exec holdfast serve --data-dir=/run/drill/data --secret-file=%s %s >/run/drill/log 2>&1 3>&- \
 			--listen-client-urls=https://127.0.0.1:3379 --listen-peer-urls=https://127.0.0.1:3380 &
 		echo $! >/run/drill/pid
 		until grep -qs 'ready to serve' /run/drill/log; do

@@ -90,7 +90,7 @@ func install(t *testing.T, m manual, lastRelease bool) *walk {
 const tolerantStatus = `holdfast() { command holdfast "$@" || [ "$1 $?" = "status 1" ]; }` + "\n"
 
 // everywhere has the settings that let many clusters share a few processors.
-const everywhere = "HOLDFAST_BCRYPT_COST=4 GOMAXPROCS=1 GOGC=400 HOLDFAST_HUGE_PAGES=false " +
+const everywhere = "HOLDFAST_BCRYPT_COST=4 GOMAXPROCS=1 GOGC=400 " +
 	"HOLDFAST_HEARTBEAT_INTERVAL=300 HOLDFAST_ELECTION_TIMEOUT=2400 HOLDFASTCTL_COMMAND_TIMEOUT=10s"
 
 // prepareHost sets up what manualtest.Programs needs, and the operator's directory with the packages.
