@@ -88,11 +88,17 @@ func (s *simClient) sendForbidden() {
 		op = s.request()
 	}
 	s.ask(op, func(op *check.Operation) {
-		if op.Outcome == check.Done {
+		if op.Outcome == check.Done && !mayPrecedeAuth(op) {
 			s.w.wrong("%s has no rights, and this was done: %v", s.user, op)
 		} else if op.Code == "PermissionDenied" || op.Code == "InvalidArgument" {
 			s.w.count("refused for want of rights")
 		}
 		s.sendForbidden()
 	})
+}
+
+// mayPrecedeAuth reports whether a request that was done may have read a member's state from before auth was enabled.
+// A serializable read does that at a member that lags. No key is written until then, so the revision is still 1.
+func mayPrecedeAuth(op *check.Operation) bool {
+	return op.Range != nil && op.Range.Serializable && op.Range.Result.Revision == 1
 }
