@@ -104,7 +104,7 @@ func warnOfGaps(cmd *cobra.Command, c *connect.Connector) {
 		withOld := slices.DeleteFunc(rotating.GetUsers(), func(u *holdfastpb.UserCredentials) bool { return !u.Old.Password })
 		if len(withOld) > 0 {
 			cmdline.Warn(cmd, "an etcd or Holdfast 0.9.0 that is restored from this snapshot refuses the old password "+
-				"of %s with an unfinished rotation, such as %q. Later releases restore both credentials.",
+				"of %s with an unfinished rotation, such as %q. Later releases keep both credentials.",
 				shell.Count(len(withOld), "user"), withOld[0].User)
 		}
 		list, err := holdfastpb.NewTenantsClient(to.ActiveConnection()).List(ctx, &holdfastpb.TenantListRequest{})
