@@ -70,6 +70,7 @@ var tables = map[string]table{
 		command("small", "make-mirror"),
 		ownCommand("small", "backup"),
 		ownCommand("small", "restore"),
+		command("small", "snapshot restore and start"),
 		command("large", "get --prefix"),
 		ownCommand("large", "export"),
 		ownCommand("large", "load"),
