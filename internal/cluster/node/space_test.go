@@ -55,6 +55,7 @@ func TestNoRoomAndGone(t *testing.T) {
 			t.Errorf("two of three have room, the third is gone for ten minutes: %v, %v", err, first.Alarms())
 		}
 		full.Start()
+		level(t, all) // a starting log makes its spare, which would clear the failure
 		fill()
 		wait.For(t, "the alarm stands again", func() bool { return first.CheckSpace(1) != nil })
 		full.SpareReady()
