@@ -168,6 +168,9 @@ func TestPages(t *testing.T) {
 			return http.StatusOK, []byte(`{"path":"` + path + `"}`)
 		}
 	})
+	open := func(n int) func() bool {
+		return func() bool { return a.http.open.Load() <= int64(n) }
+	}
 	carrier := &http.Transport{DisableKeepAlives: true}
 	client := http.Client{Transport: carrier}
 	for _, c := range []struct {
@@ -194,11 +197,9 @@ func TestPages(t *testing.T) {
 		if response.StatusCode != c.code || !strings.Contains(string(body), c.want) || response.Header.Get("X-Etcd-Cluster-Id") != "c1" {
 			t.Errorf("%s %s: %d %q %v", c.method, c.path, response.StatusCode, body, response.Header)
 		}
+		// The server counts a connection for a moment after its answer, and only two may be open.
+		wait.For(t, "the connection is closed", open(0))
 	}
-	open := func(n int) func() bool {
-		return func() bool { return a.http.open.Load() <= int64(n) }
-	}
-	wait.For(t, "those connections are closed", open(0))
 	first, second := knock(t, a), knock(t, a)
 	for _, conn := range []net.Conn{first, second} {
 		_, _ = io.WriteString(conn, "GET /version HTTP/1.1\r\nHost: x\r\n\r\n")
