@@ -33,7 +33,7 @@ spec:
     - --follow-cacert=/etc/kubernetes/pki/etcd/ca.crt
     - --follow-cert=/etc/kubernetes/pki/etcd/healthcheck-client.crt
     - --follow-key=/etc/kubernetes/pki/etcd/healthcheck-client.key
-    image: registry.example/holdfast:0.9.0
+    image: registry.example/holdfast:0.10.0
     securityContext: {runAsUser: 0}   # kubeadm's keys belong to root
     resources:
       requests: {cpu: 100m, memory: 100Mi}   # as kubeadm gives etcd

@@ -2,7 +2,7 @@ package server
 
 // Version is Holdfast's own version. Between releases it is the next patch version with "-dev", which sorts after the
 // last release and before any next one. scripts/release.sh then adds the time and hash of the commit with the linker.
-var Version = "0.9.1-dev"
+var Version = "0.10.0"
 
 // The versions that etcd clients see. They are plain numbers without a suffix, since the parsers of
 // some clients fail on anything else. Clients use them to decide which features the server has.
