@@ -30,7 +30,10 @@ func (f *Follower) forgetSource(
 			now.State)
 	}
 	a := &holdfastpb.FollowEndResponse{}
-	if q.CloseSource && !now.Reopened() {
+	if q.CloseSource {
+		if now.Reopened() { // the source has the current keys, so its clients must stay
+			return nil, errReopened
+		}
 		if a.StillAdmitted, a.NotClosed, err = f.closeSource(ctx, now); err != nil {
 			return nil, fmt.Errorf("the source still runs, and its clients could not be locked out (%w): "+
 				"stop the source, or run this command again", err)
