@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"holdfast/internal/testkit/fakedisk"
+	"holdfast/internal/testkit/wait"
 )
 
 const filledRecords = 2000
@@ -42,8 +43,19 @@ func filled(t *testing.T, disk *fakedisk.Disk) *DB {
 	if err := db.Compact(t.Context(), firstKey, lastKey, false); err != nil {
 		t.Fatal(err)
 	}
-	db.awaitCleaner()
+	awaitRemovals(t, db)
 	return db
+}
+
+// awaitRemovals waits until the tables that merges have replaced are gone. awaitCleaner alone is too early for that,
+// because Pebble's own readers can keep them for a moment after a merge has returned.
+func awaitRemovals(t *testing.T, db *DB) {
+	t.Helper()
+	wait.For(t, "the removal of replaced tables", func() bool {
+		tables := db.Metrics().Table
+		return tables.ZombieCount == 0 && tables.ObsoleteCount == 0
+	})
+	db.awaitCleaner()
 }
 
 // Deletions all over a store are merged although the disk has no room for a second copy (store.S6).
@@ -125,9 +137,9 @@ func TestMergesInARowLeaveTheSameRoom(t *testing.T) {
 
 	// What the merges have left is no lasting limit for a disk that has become fuller.
 	mustAll(t, reader.Close())
-	db.awaitCleaner()
+	awaitRemovals(t, db)
 	mustAll(t, mergeAt(record))
-	db.awaitCleaner()
+	awaitRemovals(t, db)
 	disk.Leave(int64(db.LevelBytes()))
 	_, err = db.Garbage()
 	mustAll(t, err, mergeAt(record+10))
