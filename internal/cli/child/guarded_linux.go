@@ -9,7 +9,6 @@ import (
 	"os/exec"
 	"slices"
 	"strconv"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -151,19 +150,7 @@ func byWallClock(t time.Time) time.Time {
 }
 
 func (g *guarded) isFatal(sig syscall.Signal) bool {
-	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", g.command))
-	if err != nil {
-		return false
-	}
-	for line := range strings.Lines(string(status)) {
-		// A program that blocks a signal usually waits for it in another way.
-		if name, mask, _ := strings.Cut(line, ":"); name == "SigCgt" || name == "SigIgn" || name == "SigBlk" {
-			if bits, err := strconv.ParseUint(strings.TrimSpace(mask), 16, 64); err != nil || bits&(1<<(sig-1)) != 0 {
-				return false
-			}
-		}
-	}
-	return true
+	return isFatal(os.DirFS("/proc/"+strconv.Itoa(g.command)), sig)
 }
 
 func (g *guarded) events() (<-chan ending, <-chan struct{}) { return g.ended, g.empty }
