@@ -29,8 +29,11 @@ values. Only root and the user of --follow-user can still read there.`
 				fmt.Fprintf(w, "The etcd still runs, and now refuses all users but %q. Stop it for good.\n",
 					r.StillAdmitted)
 			} else {
-				fmt.Fprintf(w, "The source was left as it is, because %s. Make sure that it stays stopped.\n",
+				fmt.Fprintf(w, "The source was left as it is, because %s.\n",
 					cmp.Or(r.NotClosed, "the leader runs an older release"))
+				// Only the source knows whether it was reopened, and the cluster could not ask it.
+				fmt.Fprintln(w, `If you have opened it again with "follow reopen", it has the current keys: stop the `+
+					"members of this cluster. Otherwise make sure that the source is stopped for good.")
 			}
 			return r, nil
 		})

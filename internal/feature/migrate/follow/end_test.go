@@ -28,7 +28,26 @@ func TestEndAfterReopeningIntegration(t *testing.T) {
 	}
 
 	r := servertest.Run(t, "", "follow", "end", at)
-	if r.Code == 0 || r.Stdout != "" || !strings.Contains(r.Stderr, errReopened.Error()) {
+	if r.Code == 0 || r.Stdout != "" || !strings.Contains(r.Stderr, errReopened.Error()+": leave it running") {
 		t.Errorf("%+v", r)
+	}
+}
+
+// A source that does not answer may have been reopened, so the advice must be right in both cases.
+func TestEndWithoutTheSourceIntegration(t *testing.T) {
+	t.Parallel()
+	source := servertest.Start(t)
+	successor := servertest.Start(t, "--follow="+source.Endpoint(), "--follow-front=false")
+	at := "--endpoints=" + successor.Endpoint()
+	if r := servertest.Run(t, "", "follow", "cutover", "--max-hold=30s", at); r.Code != 0 {
+		t.Fatalf("%+v", r)
+	}
+	source.Kill()
+
+	r := servertest.Run(t, "", "follow", "end", "--command-timeout=30s", at)
+	for _, advice := range []string{"it does not answer", "stop the members of this cluster", "is stopped for good"} {
+		if r.Code != 0 || !strings.Contains(r.Stdout, advice) {
+			t.Errorf("want %q: %+v", advice, r)
+		}
 	}
 }
