@@ -1,12 +1,16 @@
 package child
 
 import (
-	"bytes"
+	"encoding/binary"
+	"fmt"
+	"io"
 	"io/fs"
 	"strconv"
 	"strings"
 	"syscall"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 // longestSpawn is for how long a process may block all signals while it starts another process or a thread.
@@ -23,7 +27,7 @@ func isFatal(process fs.FS, sig syscall.Signal) bool {
 		case err != nil || handled.has(sig):
 			return false
 		case !blocked.has(sig):
-			return !isInSigwait(process)
+			return !awaitedSignals(process).has(sig)
 		case !blocked.has(syscall.SIGSEGV) || time.Now().After(deadline):
 			return false // SIGSEGV is blocked only together with all other signals
 		}
@@ -54,9 +58,26 @@ func readSignalSets(process fs.FS) (handled, blocked signalSet, err error) {
 	return handled, blocked, nil
 }
 
-// isInSigwait reports whether a process waits for signals that it has blocked. The kernel unblocks them meanwhile, and
-// does not say which they are. So all count as handled: a reload must not look like the end of a server.
-func isInSigwait(process fs.FS) bool {
-	function, err := fs.ReadFile(process, "wchan")
-	return err == nil && bytes.Contains(function, []byte("sigtimedwait"))
+// awaitedSignals returns the signals for which a process is in sigwait. The kernel unblocks them meanwhile, so only the
+// call's first argument names them. The set is empty for a process that we may not inspect, as one of another user.
+func awaitedSignals(process fs.FS) signalSet {
+	call, err := fs.ReadFile(process, "syscall")
+	if err != nil {
+		return 0
+	}
+	var number, address int64
+	if _, err := fmt.Sscan(string(call), &number, &address); err != nil || number != unix.SYS_RT_SIGTIMEDWAIT {
+		return 0 // a process that is in no call has a word there
+	}
+	memory, err := process.Open("mem")
+	if err != nil {
+		return 0
+	}
+	defer memory.Close()
+	var set signalSet
+	argument := io.NewSectionReader(memory.(io.ReaderAt), address, int64(binary.Size(set)))
+	if binary.Read(argument, binary.NativeEndian, &set) != nil {
+		return 0
+	}
+	return set
 }

@@ -1,6 +1,7 @@
 package child
 
 import (
+	"encoding/binary"
 	"fmt"
 	"io/fs"
 	"syscall"
@@ -8,6 +9,8 @@ import (
 	"testing/fstest"
 	"testing/synctest"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 // A changingProcess is a directory in /proc that has other files from some time on.
@@ -23,11 +26,18 @@ func (p changingProcess) Open(name string) (fs.File, error) {
 	return p.after.Open(name)
 }
 
-func processFiles(blocked, ignored, caught uint64, wchan string) fs.FS {
+// processFiles describes a process with these sets of signals. If it awaits any, it is in sigwait.
+func processFiles(blocked, ignored, caught, awaited uint64) fs.FS {
 	const status = "Name:\tserver\nSigBlk:\t%016x\nSigIgn:\t%016x\nSigCgt:\t%016x\n"
+	const address = 0x40
+	call := "running\n"
+	if awaited != 0 {
+		call = fmt.Sprintf("%d %#x 0x0 0x0 0x8\n", unix.SYS_RT_SIGTIMEDWAIT, address)
+	}
 	return fstest.MapFS{
-		"status": {Data: fmt.Appendf(nil, status, blocked, ignored, caught)},
-		"wchan":  {Data: []byte(wchan)},
+		"status":  {Data: fmt.Appendf(nil, status, blocked, ignored, caught)},
+		"syscall": {Data: []byte(call)},
+		"mem":     {Data: binary.NativeEndian.AppendUint64(make([]byte, address), awaited)},
 	}
 }
 
@@ -35,10 +45,11 @@ func processFiles(blocked, ignored, caught uint64, wchan string) fs.FS {
 func TestFatalSignal(t *testing.T) {
 	const (
 		hangup = 1 << (syscall.SIGHUP - 1)
+		term   = 1 << (syscall.SIGTERM - 1)
 		all    = 0xfffffffe7ffbfeff // as dash has it during vfork
 		moment = 100 * time.Millisecond
 	)
-	plain, blocksAll := processFiles(0, 0, 0, "do_wait"), processFiles(all, 0, 0, "0")
+	plain, blocksAll := processFiles(0, 0, 0, 0), processFiles(all, 0, 0, 0)
 	for _, row := range []struct {
 		name          string
 		before, after fs.FS
@@ -46,12 +57,13 @@ func TestFatalSignal(t *testing.T) {
 		takes         time.Duration
 	}{
 		{name: "does nothing about it", before: plain, fatal: true},
-		{name: "catches it", before: processFiles(0, 0, hangup, "do_wait")},
-		{name: "ignores it", before: processFiles(0, hangup, 0, "do_wait")},
-		{name: "blocks it", before: processFiles(hangup, 0, 0, "ep_poll")},
-		{name: "is in sigwait", before: processFiles(0, 0, 0, "do_sigtimedwait")},
+		{name: "catches it", before: processFiles(0, 0, hangup, 0)},
+		{name: "ignores it", before: processFiles(0, hangup, 0, 0)},
+		{name: "blocks it", before: processFiles(hangup, 0, 0, 0)},
+		{name: "awaits it", before: processFiles(0, 0, 0, hangup|term)},
+		{name: "awaits another signal", before: processFiles(0, 0, 0, term), fatal: true},
 		{name: "has ended", before: fstest.MapFS{}},
-		{name: "catches it, and starts a process", before: processFiles(all, 0, hangup, "0")},
+		{name: "catches it, and starts a process", before: processFiles(all, 0, hangup, 0)},
 		{name: "starts a process", before: blocksAll, after: plain, fatal: true, takes: moment},
 		{name: "blocks all for good", before: blocksAll, after: blocksAll, takes: longestSpawn + time.Millisecond},
 	} {
