@@ -32,8 +32,8 @@ values. Only root and the user of --follow-user can still read there.`
 				fmt.Fprintf(w, "The source was left as it is, because %s.\n",
 					cmp.Or(r.NotClosed, "the leader runs an older release"))
 				// Only the source knows whether it was reopened, and the cluster could not ask it.
-				fmt.Fprintln(w, `If you have opened it again with "follow reopen", it has the current keys: stop the `+
-					"members of this cluster. Otherwise make sure that the source is stopped for good.")
+				fmt.Fprintln(w, `Make sure that it is stopped for good, unless you have run "follow reopen" on it since `+
+					"the last cut-over. In that case, stop the members of this cluster instead, and keep their data.")
 			}
 			return r, nil
 		})
