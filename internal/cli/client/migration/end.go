@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"holdfast/internal/cli/connect"
+	"holdfast/internal/feature/diagnose/remedy"
 	"holdfast/internal/holdfastpb"
 )
 
@@ -33,7 +34,8 @@ values. Only root and the user of --follow-user can still read there.`
 					cmp.Or(r.NotClosed, "the leader runs an older release"))
 				// Only the source knows whether it was reopened, and the cluster could not ask it.
 				fmt.Fprintln(w, `Make sure that it is stopped for good, unless you have run "follow reopen" on it since `+
-					"the last cut-over. In that case, stop the members of this cluster instead, and keep their data.")
+					"the last cut-over. In that case it has the current keys, and this cluster must not serve clients: "+
+					"see "+remedy.InManual("migration.md#if-holdfast-is-lost")+".")
 			}
 			return r, nil
 		})

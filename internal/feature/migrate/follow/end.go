@@ -32,7 +32,7 @@ func (f *Follower) forgetSource(
 	a := &holdfastpb.FollowEndResponse{}
 	if q.CloseSource {
 		if now.Reopened() { // the source has the current keys, so its clients must stay
-			return nil, fmt.Errorf("%w: leave it running, and stop the members of this cluster", errReopened)
+			return nil, fmt.Errorf("%w: it has the current keys, so its clients must stay there", errReopened)
 		}
 		if a.StillAdmitted, a.NotClosed, err = f.closeSource(ctx, now); err != nil {
 			return nil, fmt.Errorf("the source still runs, and its clients could not be locked out (%w): "+

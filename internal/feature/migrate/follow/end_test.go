@@ -28,7 +28,7 @@ func TestEndAfterReopeningIntegration(t *testing.T) {
 	}
 
 	r := servertest.Run(t, "", "follow", "end", at)
-	if r.Code == 0 || r.Stdout != "" || !strings.Contains(r.Stderr, errReopened.Error()+": leave it running") {
+	if r.Code == 0 || r.Stdout != "" || !strings.Contains(r.Stderr, errReopened.Error()+": it has the current keys") {
 		t.Errorf("%+v", r)
 	}
 }
@@ -45,7 +45,7 @@ func TestEndWithoutTheSourceIntegration(t *testing.T) {
 	source.Kill()
 
 	r := servertest.Run(t, "", "follow", "end", "--command-timeout=30s", at)
-	for _, advice := range []string{"it does not answer", "stop the members of this cluster", "is stopped for good"} {
+	for _, advice := range []string{"it does not answer", "is stopped for good", "since the last cut-over"} {
 		if r.Code != 0 || !strings.Contains(r.Stdout, advice) {
 			t.Errorf("want %q: %+v", advice, r)
 		}
