@@ -66,6 +66,7 @@ type scene struct {
 	observers []ident.MemberID
 	askedID   uint64
 	offered   map[string]*Incoming
+	owners    map[string]string // for the name of a directory, the last snapshot that has got it
 	sending   map[ident.MemberID]transport.Source
 
 	mu  sync.Mutex
@@ -134,7 +135,9 @@ func (s *scene) createFiles(fs vfs.FS, from, to ident.Identity) {
 }
 
 func newScene(t *testing.T) script.Subject {
-	s := &scene{t: t, offered: map[string]*Incoming{}, sending: map[ident.MemberID]transport.Source{}}
+	s := &scene{
+		t: t, offered: map[string]*Incoming{}, owners: map[string]string{}, sending: map[ident.MemberID]transport.Source{},
+	}
 	fs := &quotaDisk{Disk: fakedisk.New(fakedisk.Large)}
 	s.disk = fs
 	from := ident.Identity{Cluster: 9, Member: 1, Incarnation: 1}
@@ -166,7 +169,7 @@ func newScene(t *testing.T) script.Subject {
 	stores := NewSideStores(m, NewStores(s.dir, open), fs)
 	s.receiver = NewReceiver(ReceiverConfig{
 		Member: m, Stores: stores, Bytes: prometheus.NewCounter(prometheus.CounterOpts{Name: "bytes"}),
-		Complete: func(in *Incoming) { s.printf("raft gets the complete %s", in.Name) },
+		Complete: func(in *Incoming) { s.printf("raft gets the complete %s", s.directory(in.Name)) },
 		Late:     func(*raftpb.Message) { s.printf("raft gets the message alone") },
 		Fail:     func(err error) { t.Error(err) },
 		Keyless:  func() bool { return false },
@@ -263,7 +266,17 @@ func (s *scene) offer(c script.Command) {
 		s.printf("%s is refused: %v", c.Args[0], err)
 		return
 	}
-	s.offered[c.Args[0]] = sink.(*Incoming)
+	in := sink.(*Incoming)
+	s.offered[c.Args[0]], s.owners[in.Name] = in, c.Args[0]
+}
+
+// directory names a snapshot's directory after that snapshot. Its real name has the next free number, which depends on
+// whether the directory of a replaced snapshot has been removed yet.
+func (s *scene) directory(name string) string {
+	if owner, ok := s.owners[name]; ok {
+		return "store-" + owner
+	}
+	return name
 }
 
 // deliver does what the transport does with an accepted snapshot.
@@ -288,7 +301,7 @@ func (s *scene) Output() []string {
 	for _, name := range slices.Sorted(maps.Keys(s.offered)) {
 		switch in := s.offered[name]; in {
 		case s.receiver.mu.arriving:
-			s.printf("%s is arriving in %s", name, in.Name)
+			s.printf("%s is arriving in %s", name, s.directory(in.Name))
 		case s.receiver.mu.complete[in.At]:
 			s.printf("%s waits for raft", name)
 		}
@@ -296,6 +309,9 @@ func (s *scene) Output() []string {
 	if len(s.offered) > 0 {
 		names, err := s.dir.StoreNames()
 		s.check(err)
+		for i, name := range names {
+			names[i] = s.directory(name)
+		}
 		s.printf("directories: %v", slices.Sorted(slices.Values(names)))
 	}
 	for _, to := range slices.Sorted(maps.Keys(s.sending)) {
